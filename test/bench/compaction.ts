@@ -16,7 +16,7 @@ import { runInNewContext } from 'node:vm';
 import { uuid } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
 import { SILENT_LOGGER, type Logger } from '@relevo/base/ports';
-import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
+import type { CompactionPassOutcome } from '@relevo/log/compaction/compaction-pass';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -239,7 +239,9 @@ function typeOf(name: string): CompressionType {
   return type;
 }
 
-async function compact(log: PartitionLog): Promise<Extract<PassEnd, { kind: 'done' }>> {
+async function compact(
+  log: PartitionLog,
+): Promise<Extract<CompactionPassOutcome, { kind: 'done' }>> {
   const timers = new NodeTimers();
   const pace = new TimeSlicer({ clock, timers }, CLEANER_SLICE_MS);
   const dirt = log.compaction.dirtyRange(log.logEndOffset, clock.wallMs());

@@ -18,7 +18,7 @@ import {
   commitOffsetsRequest,
   committedOffset,
 } from '@relevo/rpc/gen/client/groups';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { printFigures, type Figures, type Bars } from '../lib/figures.ts';
 import { chosen, writeJson } from '../lib/command.ts';
 import { LONG_TIMEOUTS, nowMs, processCost, TestCluster } from '../lib/cluster.ts';
@@ -67,7 +67,7 @@ const DEADLINE_MS = 30_000;
 interface Setup {
   readonly cluster: TestCluster;
   readonly connections: GroupConnections;
-  readonly transport: ReturnType<typeof createPorts>['transport'];
+  readonly transport: ReturnType<typeof createIoPorts>['transport'];
 }
 
 async function onCluster<Result>(
@@ -86,7 +86,7 @@ async function onCluster<Result>(
       nodeArguments: (id) => ['--cpu-prof', `--cpu-prof-dir=${profile}/broker-${id}`],
     }),
   });
-  const { transport } = createPorts();
+  const { transport } = createIoPorts();
   const connections = new GroupConnections(
     transport,
     cluster.bootstrap,

@@ -7,7 +7,7 @@
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { LONG_TIMEOUTS, TestCluster, nowMs } from '../lib/cluster.ts';
 import { chosen, countOf } from '../lib/command.ts';
 import { median, printFigures } from '../lib/figures.ts';
@@ -49,7 +49,7 @@ async function post(cluster: TestCluster) {
     value: { n, user: `user-${n}`, paid: true, items: [1, 2, 3], note: 'x'.repeat(140) },
   }));
   const api = clientOf(cluster);
-  const { transport } = createPorts({ logger: { level: 'silent' } });
+  const { transport } = createIoPorts({ logger: { level: 'silent' } });
   const channels = cluster.bootstrap.map((address) => transport.dial(address));
   let turn = 0;
   const ways = {

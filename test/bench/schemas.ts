@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { parseSchema } from '@relevo/schema/formats';
-import { framed } from '@relevo/schema/framing';
+import { withSchemaIdPrefix } from '@relevo/schema/framing';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { chosen } from '../lib/command.ts';
@@ -101,7 +101,7 @@ function ordersOf(type: keyof typeof TEXTS, id: number): Uint8Array[] {
       items,
     };
     const encode = (note: string) =>
-      framed(id, schema.fromJson(JSON.stringify({ ...order, note })));
+      withSchemaIdPrefix(id, schema.fromJson(JSON.stringify({ ...order, note })));
     return encode(''.padEnd(1024 - encode('').length, 'leave it at the door '));
   });
 }

@@ -1,6 +1,6 @@
 /** A mirror copies group offsets and ACLs from real Kafka, and a failover from it skips nothing. */
 import { Relevo } from '@relevo/client';
-import { bindingOf } from '@relevo/kafka-protocol/acl-bindings';
+import { kafkaAclBindingOf } from '@relevo/kafka-protocol/acl-bindings';
 import * as apis from '@relevo/kafka-protocol/gen/apis';
 import {
   creatableTopic,
@@ -94,7 +94,7 @@ test.skipIf(!kafka)(
         there.call(apis.OffsetCommitApi, offsetCommitRequest({ groupId, topics: at(offset) }), 8),
       ).toMatchObject(ACCEPTED);
     const creations = [...RULES, { ...RULE, type: 'group', name: 'hidden', deny: true } as const]
-      .map(bindingOf)
+      .map(kafkaAclBindingOf)
       .map((one) => ({ ...one, resourcePatternType: one.patternType }));
     await there.call(apis.CreateAclsApi, { creations });
     await there.call(apis.AlterClientQuotasApi, {

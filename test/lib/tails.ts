@@ -2,10 +2,10 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { LOG_SUFFIX, offsetFileName } from '@relevo/log/files/file-names';
 import { DirectoryNames } from '@relevo/log/files/directory-names';
-import { endOf, readJournal } from '@relevo/log/journal/journal-reader';
-import { createPorts } from '@relevo/runtime/ports';
+import { journalEntryEndPosition, readJournal } from '@relevo/log/journal/journal-reader';
+import { createIoPorts } from '@relevo/runtime/ports';
 
-const { disk, crc32c } = createPorts({ logger: { level: 'silent' } });
+const { disk, crc32c } = createIoPorts({ logger: { level: 'silent' } });
 
 /** Whether a dead broker's journal has records beyond the end of a segment. `sizeOf` gets a path below `root`. */
 export function hasTails(
@@ -17,6 +17,6 @@ export function hasTails(
     const last = log.entries.at(-1);
     if (last?.segment === undefined) return false;
     const size = sizeOf(`${names.of(log)}/${offsetFileName(last.segment, LOG_SUFFIX)}`);
-    return endOf(last) > (size ?? Infinity);
+    return journalEntryEndPosition(last) > (size ?? Infinity);
   });
 }

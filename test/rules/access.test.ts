@@ -3,7 +3,7 @@
  * so a route that leaves the check to the leader or the coordinator fails too.
  */
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
-import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
+import { KAFKA_SETTINGS, kafkaProxySettings } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -44,7 +44,7 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
   const cluster = new SimulatedCluster(world, {
     secrets: () => [CLUSTER_SECRET],
     settings: (id) => ({
-      ...(isProxy ? proxySettings(id) : KAFKA_SETTINGS),
+      ...(isProxy ? kafkaProxySettings(id) : KAFKA_SETTINGS),
       'listener.mqtt': '0.0.0.0:1883',
       'offsets.topic.num.partitions': '1',
       'transaction.state.log.num.partitions': '1',

@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import { standardSchema } from '@relevo/schema/json/standard';
 import { jsonSchema } from '@relevo/schema/json/typed';
-import { generateJsonSchema } from '@relevo/schema/json/typescript';
+import { generateJsonSchemaTypeScript } from '@relevo/schema/json/typescript';
 import { PayloadError, SchemaError } from '@relevo/schema/schema';
 import { ROOT } from '../lib/paths.ts';
 import { inUsersProject } from '../rules/compiler.ts';
@@ -174,7 +174,7 @@ describe('jsonSchema', () => {
   });
 
   test('generated code has the same definition, and types that refuse mistakes', () => {
-    const { imports, code } = generateJsonSchema('Order', order.definition);
+    const { imports, code } = generateJsonSchemaTypeScript('Order', order.definition);
     const module = { exports: { OrderSchema: { definition: {} } } };
     runInNewContext(transformSync(code, { loader: 'ts', format: 'cjs' }).code, {
       module,

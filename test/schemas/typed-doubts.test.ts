@@ -1,6 +1,6 @@
 /** Where a typed topic cannot know what is right, it stops or warns. */
 import { defineTopic } from '@relevo/client';
-import { encodeRecord, partDecoder } from '@relevo/client/internal';
+import { encodeRecord, keyOrValueDecoder } from '@relevo/client/internal';
 import { jsonSchema } from '@relevo/schema/json/typed';
 import { streams, testDriver } from '@relevo/streams';
 import { toStandardJsonSchema } from '@valibot/to-json-schema';
@@ -159,7 +159,7 @@ test.each([
   const topic = defineTopic('a', { value });
   const decode = (json: object) => {
     const record = { key: null, value: Buffer.from(JSON.stringify(json)), headers: [] };
-    expect(partDecoder(topic.value, record, undefined, 'a')()).toEqual({ cents: 1 });
+    expect(keyOrValueDecoder(topic.value, record, undefined, 'a')()).toEqual({ cents: 1 });
   };
   decode({ cents: 1 });
   expect(warnings).toEqual([]);

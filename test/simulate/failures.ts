@@ -4,7 +4,7 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { SimulationJob, SimulationOutcome } from '@relevo/simulation/tools/job';
-import { plannerOf } from '@relevo/simulation/tools/planners';
+import { scenarioPlannerOf } from '@relevo/simulation/tools/planners';
 import { failureKindOf, shrinkPlan } from '@relevo/simulation/tools/shrink';
 import { withWorker } from './workers.ts';
 
@@ -33,7 +33,7 @@ export function printFailure(
 }
 
 export async function shrinkFailure(job: SimulationJob, outcome: SimulationOutcome): Promise<void> {
-  const planner = plannerOf(job.scenario);
+  const planner = scenarioPlannerOf(job.scenario);
   const checker = failureKindOf(outcome.failure?.message ?? '');
   const drawn = job.plan ?? planner.draw(job.seed, job.profile);
   console.log(

@@ -1,7 +1,7 @@
 /** `--mutations` runs each mutation with its seed. `--repin` also replaces the seeds that a change of timing has made useless. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
-import type { SimulationOutcome, RunJob } from '@relevo/simulation/tools/job';
+import type { SimulationOutcome, SimulationJobRunner } from '@relevo/simulation/tools/job';
 import { changeSince, changedMutations } from './changed-mutations.ts';
 import { allMutations, withSeed } from './mutation-list.ts';
 import type { Mutation } from './mutation-list.ts';
@@ -29,7 +29,7 @@ export async function runMutations(options: Options): Promise<boolean> {
   }
   const outcomes = new Map<string, Promise<SimulationOutcome>>();
   let caught = 0;
-  const tryOut = async (mutation: Mutation, run: RunJob): Promise<void> => {
+  const tryOut = async (mutation: Mutation, run: SimulationJobRunner): Promise<void> => {
     const { name, listedIn, caughtBy } = mutation;
     try {
       const seed = await catchingSeed(mutation, cached(run, outcomes), repin ? options.seeds : 0);
@@ -56,7 +56,11 @@ const OUTDATED = / is not defined| is not a function/;
  * or else the lowest one up to `seedsMax`. Rejects if there is none, or if the seed also fails
  * without the mutation.
  */
-async function catchingSeed(mutation: Mutation, run: RunJob, seedsMax: number): Promise<number> {
+async function catchingSeed(
+  mutation: Mutation,
+  run: SimulationJobRunner,
+  seedsMax: number,
+): Promise<number> {
   const { name, caughtBy, says } = mutation;
   const { scenario, profile, seed: listed } = caughtBy;
   let other = '';
@@ -76,7 +80,10 @@ async function catchingSeed(mutation: Mutation, run: RunJob, seedsMax: number): 
 }
 
 /** Many mutations have the same seed. Its run without a mutation always ends the same way, so once is enough. */
-function cached(run: RunJob, outcomes: Map<string, Promise<SimulationOutcome>>): RunJob {
+function cached(
+  run: SimulationJobRunner,
+  outcomes: Map<string, Promise<SimulationOutcome>>,
+): SimulationJobRunner {
   return (job) => {
     if (job.mutation !== undefined) return run(job);
     const key = JSON.stringify(job);

@@ -5,7 +5,7 @@ import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { PROFILES_BY_SCENARIO, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
 import type { SimulationJob } from '@relevo/simulation/tools/job';
-import { plannerOf } from '@relevo/simulation/tools/planners';
+import { scenarioPlannerOf } from '@relevo/simulation/tools/planners';
 import { SEEDS_MAX, allMutations } from './mutation-list.ts';
 import type { Mutation } from './mutation-list.ts';
 
@@ -119,7 +119,7 @@ export function readOptions(args: string[]): Options {
     const names = allMutations().map(({ name }) => name);
     if (!names.includes(mutation)) throw unknown('mutation', mutation, names);
   }
-  if (shrink || values.plan !== undefined) plannerOf(scenario);
+  if (shrink || values.plan !== undefined) scenarioPlannerOf(scenario);
   if (values.plan !== undefined && seed === undefined) throw new Error('--plan needs --seed');
   if (seed !== undefined && (values.seeds ?? values.from ?? values.minutes) !== undefined) {
     throw new Error('--seed runs one seed; for several, use --from with --seeds or --minutes');

@@ -1,9 +1,9 @@
 /** Runs seeds, and prints progress, failures and figures. */
 import { writeFileSync } from 'node:fs';
-import { Coverage } from '@relevo/simulation/tools/coverage';
-import { runTwice } from '@relevo/simulation/tools/job';
+import { SimulationCoverageTotals } from '@relevo/simulation/tools/coverage';
+import { runTwiceToCheckDeterminism } from '@relevo/simulation/tools/job';
 import type { SimulationJob, SimulationOutcome } from '@relevo/simulation/tools/job';
-import { Totals } from '@relevo/simulation/tools/summary';
+import { SimulationRunTotals } from '@relevo/simulation/tools/summary';
 import { printFailure, shrinkFailure } from './failures.ts';
 import type { Options } from './options.ts';
 import { VARIANTS, nameOf, nextShare } from './variants.ts';
@@ -18,8 +18,8 @@ const PROGRESS_EVERY_MS = 5_000;
 export async function runSeeds(options: Options): Promise<boolean> {
   const startedMs = performance.now();
   const seconds = (): number => (performance.now() - startedMs) / 1000;
-  const totals = new Totals();
-  const coverage = new Coverage();
+  const totals = new SimulationRunTotals();
+  const coverage = new SimulationCoverageTotals();
   const isSingle = options.seed !== undefined;
   let failed: { job: SimulationJob; outcome: SimulationOutcome } | undefined;
   let started = 0;
@@ -45,7 +45,7 @@ export async function runSeeds(options: Options): Promise<boolean> {
   await inWorkers(options.jobs, jobs(), async ([job, share], run) => {
     const isRepeated = !isSingle && started++ % REPEAT_EVERY === 0;
     const beforeMs = performance.now();
-    const outcome = await (isRepeated ? runTwice(job, run) : run(job));
+    const outcome = await (isRepeated ? runTwiceToCheckDeterminism(job, run) : run(job));
     // A worker that crashes reports no CPU time, and its variant would get every turn.
     share.usedMs += performance.now() - beforeMs;
     const { figures } = outcome;

@@ -3,8 +3,12 @@ import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { getPriority } from 'node:os';
 import { setFlagsFromString } from 'node:v8';
-import { failedOutcome, runJob } from '@relevo/simulation/tools/job';
-import type { SimulationJob, SimulationOutcome, RunJob } from '@relevo/simulation/tools/job';
+import { failedSimulationOutcome, runSimulationJob } from '@relevo/simulation/tools/job';
+import type {
+  SimulationJob,
+  SimulationOutcome,
+  SimulationJobRunner,
+} from '@relevo/simulation/tools/job';
 import { MUTATION_VARIABLE } from '../../scripts/bundle-simulator.mjs';
 import { readRecorded, recordingsIn } from '../upgrade/recorded-cluster.ts';
 import type { RecordedCluster } from '../upgrade/recorded-cluster.ts';
@@ -30,7 +34,7 @@ export function serveJobs(): void {
   process.on(
     'message',
     (job: SimulationJob) =>
-      void runJob(job, { recordings }).then((outcome) => process.send?.(outcome)),
+      void runSimulationJob(job, { recordings }).then((outcome) => process.send?.(outcome)),
   );
 }
 
@@ -43,7 +47,7 @@ interface WorkerOptions {
 
 /** Gives `body` a worker for one job at a time. */
 export async function withWorker<Result>(
-  body: (run: RunJob) => Promise<Result>,
+  body: (run: SimulationJobRunner) => Promise<Result>,
   { node = process.execPath, mutations = [] }: WorkerOptions = {},
 ): Promise<Result> {
   let plain: ChildProcess | undefined;
@@ -73,10 +77,10 @@ export async function withWorker<Result>(
 export async function inWorkers<Item>(
   jobs: number,
   items: IterableIterator<Item>,
-  handle: (item: Item, run: RunJob) => Promise<void>,
+  handle: (item: Item, run: SimulationJobRunner) => Promise<void>,
   options: WorkerOptions = {},
 ): Promise<void> {
-  const work = async (run: RunJob): Promise<void> => {
+  const work = async (run: SimulationJobRunner): Promise<void> => {
     for (const item of items) await handle(item, run);
   };
   await Promise.all(Array.from({ length: jobs }, () => withWorker(work, options)));
@@ -100,7 +104,7 @@ function ask(child: ChildProcess, job: SimulationJob): Promise<SimulationOutcome
       resolve(outcome);
     };
     const fail = (what: string): void => {
-      settle(failedOutcome(`the worker process ${what}`));
+      settle(failedSimulationOutcome(`the worker process ${what}`));
       if (child.pid !== undefined) child.kill('SIGKILL');
     };
     const onExit = (code: number | null, signal: string | null): void =>

@@ -5,7 +5,11 @@
 import { Client, credentials } from '@grpc/grpc-js';
 import type { Method } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
+import {
+  GROUPS_TOPIC,
+  SHARE_STATE_TOPIC,
+  coordinatorPartitionOfGroup,
+} from '@relevo/domain/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import * as groups from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
@@ -73,7 +77,7 @@ async function nameCoordinatedByOthers({ admin }: Relevo, id: number): Promise<s
   const topics = await Promise.all(COORDINATORS.map((topic) => admin.describeTopic(topic)));
   const [ofGroups] = topics;
   const isRemote = (key: string, { partitions }: typeof ofGroups): boolean =>
-    partitions[groupPartition(key, partitions.length)].leader !== id;
+    partitions[coordinatorPartitionOfGroup(key, partitions.length)].leader !== id;
   for (let at = 0; at < 10_000; at++) {
     const name = `tour-${id}-${at}`;
     if (topics.every((topic) => isRemote(name, topic)) && isRemote(`${name}.redrive`, ofGroups))

@@ -6,7 +6,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { Codec, Counter, Crc32c, Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import { partOfIndexCopy } from './index-copy.ts';
-import { indexCopyKey, redactedFolder, spareIndexPagesFolder } from './keys.ts';
+import { indexCopyKey, redactedObjectsFolder, spareIndexPagesFolder } from './keys.ts';
 
 export interface ArchiveObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
   /** The object store that the setting `archive.store` names. If there is none, all reads and writes fail. */
@@ -16,7 +16,7 @@ export interface ArchiveObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
 type Operation = 'put' | 'get' | 'list' | 'delete';
 
 /** Collects the parts of an object that is not stored yet. */
-export class ObjectBuilder {
+export class ArchiveObjectBuilder {
   readonly key: string;
   readonly parts: Uint8Array[] = [];
   readonly #crc32c: Crc32c;
@@ -35,7 +35,7 @@ export class ObjectBuilder {
   }
 }
 
-export type NewObject = Pick<ObjectBuilder, 'key' | 'parts'>;
+export type UnstoredArchiveObject = Pick<ArchiveObjectBuilder, 'key' | 'parts'>;
 
 export class ArchiveObjects {
   /** Where the object store is; empty if this node has none. */
@@ -83,13 +83,13 @@ export class ArchiveObjects {
     );
   }
 
-  async put({ key, parts }: NewObject): Promise<void> {
+  async put({ key, parts }: UnstoredArchiveObject): Promise<void> {
     await this.#request('put', (store) => store.put(key, parts));
     for (const { length } of parts) this.#uploaded.add(length);
   }
 
   /** Stores an object unless its key is taken, because some buckets refuse to replace one. */
-  async putIfAbsent(object: NewObject): Promise<void> {
+  async putIfAbsent(object: UnstoredArchiveObject): Promise<void> {
     if ((await this.find(object.key)) === undefined) await this.put(object);
   }
 
@@ -104,8 +104,8 @@ export class ArchiveObjects {
     try {
       return await this.#readExtent(extent, into);
     } catch (error) {
-      const copy = isMissingOrDamaged(error)
-        ? await undefinedIfLost(this.#readCopy(extent))
+      const copy = isObjectMissingOrDamaged(error)
+        ? await undefinedIfObjectLost(this.#readCopy(extent))
         : undefined;
       if (copy !== undefined) return copy;
       if (error instanceof StoreError && error.code === 'NOT_FOUND') this.#errors.NOT_FOUND.add(1);
@@ -119,7 +119,7 @@ export class ArchiveObjects {
 
   /** Returns an index page's bytes if exactly one of its stored copies is intact; otherwise undefined. */
   async onlyCopyOf(page: Extent): Promise<Uint8Array | undefined> {
-    let only = await undefinedIfLost(this.#readExtent(page));
+    let only = await undefinedIfObjectLost(this.#readExtent(page));
     for await (const bytes of this.#copiesOfPage(page)) {
       if (only !== undefined) return undefined;
       only = bytes;
@@ -170,7 +170,7 @@ export class ArchiveObjects {
 
   async #readCopy(extent: Extent): Promise<Uint8Array | undefined> {
     if (extent.key.includes('/tails/')) {
-      const folder = redactedFolder(extent.key);
+      const folder = redactedObjectsFolder(extent.key);
       const name = (await this.names(folder)).at(-1);
       return name === undefined ? undefined : this.#readExtent({ ...extent, key: folder + name });
     }
@@ -219,12 +219,12 @@ export class ArchiveObjects {
 }
 
 /** Whether trying again cannot help, because an object is missing or damaged. */
-export const isMissingOrDamaged = (error: unknown): error is StoreError =>
+export const isObjectMissingOrDamaged = (error: unknown): error is StoreError =>
   error instanceof StoreError && (error.code === 'NOT_FOUND' || error.code === 'DAMAGED');
 
-export const undefinedIfLost = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
+export const undefinedIfObjectLost = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
   work.catch((error: unknown) => {
-    if (isMissingOrDamaged(error)) return undefined;
+    if (isObjectMissingOrDamaged(error)) return undefined;
     throw error;
   });
 

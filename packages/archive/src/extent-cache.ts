@@ -9,7 +9,7 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
-import { PendingLoad, untilLoaded } from './loading.ts';
+import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from './loading.ts';
 
 const UNREAD_MS = 2000;
 /** How long a failed download stays cached. Until then, readers get its error instead of a new attempt. */
@@ -55,19 +55,19 @@ export class ExtentCache<Value extends object> {
     return this.#find(extentId(extent)) !== undefined;
   }
 
-  /** Returns the cached value, or `PendingLoad` if it must be downloaded first. Rethrows a recent download error. */
-  peek(extent: Extent): Value | PendingLoad {
+  /** Returns the cached value, or `PendingObjectStoreLoad` if it must be downloaded first. Rethrows a recent download error. */
+  peek(extent: Extent): Value | PendingObjectStoreLoad {
     const id = extentId(extent);
     const entry = this.#find(id) ?? this.#load(extent, this.#bytesMax);
-    if (entry === undefined) return new PendingLoad(this.#untilRoom());
-    if (entry.outcome === undefined) return new PendingLoad(entry.loaded);
+    if (entry === undefined) return new PendingObjectStoreLoad(this.#untilRoom());
+    if (entry.outcome === undefined) return new PendingObjectStoreLoad(entry.loaded);
     this.#use(id, entry);
     if ('error' in entry.outcome) throw entry.outcome.error;
     return entry.outcome.value;
   }
 
   get(extent: Extent): Promise<Value> {
-    return untilLoaded(() => this.peek(extent));
+    return untilLoadedFromObjectStore(() => this.peek(extent));
   }
 
   /**

@@ -7,15 +7,21 @@ import type { ClusterFolder, ReleaseFolderResponse } from '@relevo/rpc/gen/clien
 import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead } from './restore-point-catalog.ts';
-import { CLUSTERS_FOLDER, PINS_FOLDER, RELEASED_FOLDER, ownerOfPin, pointsFolder } from './keys.ts';
-import { undefinedIfLost } from './archive-objects.ts';
+import {
+  CLUSTERS_FOLDER,
+  PINS_FOLDER,
+  RELEASED_CLUSTERS_FOLDER,
+  clusterFolderOfPin,
+  restorePointsFolder,
+} from './keys.ts';
+import { undefinedIfObjectLost } from './archive-objects.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
 
 /** A cluster that writes no heartbeats is assumed to be running for this long after its last backup. */
 const POINT_LIFE_MS = 24 * 3_600_000;
 
 /** The cluster that is listing the object store. `generation` is the name of its own folder there. */
-export interface ListingCluster {
+export interface ClusterListingObjectStore {
   readonly generation: string;
   readonly nowMs: number;
 }
@@ -30,9 +36,9 @@ interface Survey {
   readonly pinnedBy: readonly string[];
 }
 
-export async function listFolders(
+export async function listClusterFolders(
   objects: ArchiveObjects,
-  viewer: ListingCluster,
+  viewer: ClusterListingObjectStore,
 ): Promise<ClusterFolder[]> {
   const folders: ClusterFolder[] = [];
   for (const generation of await generationsIn(objects))
@@ -46,7 +52,7 @@ export async function listFolders(
 export async function planFolderRelease(
   objects: ArchiveObjects,
   generation: string,
-  viewer: ListingCluster,
+  viewer: ClusterListingObjectStore,
 ): Promise<ReleaseFolderResponse> {
   if (!(await generationsIn(objects)).includes(generation)) {
     const what = `${objects.location} has no folder "${escapeControlCharacters(generation.slice(0, 100))}"`;
@@ -87,7 +93,7 @@ export async function planFolderRelease(
  * example that of a cluster restored from this one. A folder counts if it has this cluster's id, or
  * some of its topic ids.
  */
-export async function relatedFolders(
+export async function relatedClusterFolders(
   objects: ArchiveObjects,
   { generation, clusterId }: Pick<ClusterFolder, 'generation' | 'clusterId'>,
   isOwnTopic: (topicId: string) => boolean,
@@ -96,13 +102,13 @@ export async function relatedFolders(
   const pins = await intactPins(catalog);
   const isRelated = async (other: string): Promise<boolean> => {
     const identity =
-      (await objects.find(RELEASED_FOLDER + other)) ??
+      (await objects.find(RELEASED_CLUSTERS_FOLDER + other)) ??
       (await objects.find(CLUSTERS_FOLDER + other));
     if (identity && utf8Decode(identity).trim() === clusterId) return true;
     const heads = pins
       .filter(({ owner, head }) => owner === other || head.point.generation === other)
       .map(({ head }) => head);
-    const ids = await objects.names(pointsFolder(other));
+    const ids = await objects.names(restorePointsFolder(other));
     // Check the oldest restore point too, because it may contain a topic that was deleted later.
     for (const id of new Set([...ids.slice(0, 1), ...ids.slice(-1)])) {
       const head = await catalog.published(other, id);
@@ -116,7 +122,7 @@ export async function relatedFolders(
   };
   const related: string[] = [];
   for (const other of await generationsIn(objects))
-    if (other !== generation && ((await undefinedIfLost(isRelated(other))) ?? true))
+    if (other !== generation && ((await undefinedIfObjectLost(isRelated(other))) ?? true))
       related.push(other);
   return related;
 }
@@ -126,16 +132,18 @@ async function intactPins(
   catalog: RestorePointCatalog,
 ): Promise<{ owner: string; head: RestorePointHead }[]> {
   const pins = [...(await catalog.pins())].flatMap(([key, head]) =>
-    head instanceof StoreError ? [] : { owner: ownerOfPin(key), head },
+    head instanceof StoreError ? [] : { owner: clusterFolderOfPin(key), head },
   );
   return [...new Map(pins.map((pin) => [pin.owner + pin.head.point.id, pin])).values()];
 }
 
 async function generationsIn(objects: ArchiveObjects): Promise<string[]> {
-  const owners = (await objects.names(PINS_FOLDER)).map((name) => ownerOfPin(PINS_FOLDER + name));
+  const owners = (await objects.names(PINS_FOLDER)).map((name) =>
+    clusterFolderOfPin(PINS_FOLDER + name),
+  );
   const named = [
     ...(await objects.names(CLUSTERS_FOLDER)),
-    ...(await objects.names(RELEASED_FOLDER)),
+    ...(await objects.names(RELEASED_CLUSTERS_FOLDER)),
   ];
   return [...new Set([...named, ...owners])].sort();
 }
@@ -143,7 +151,7 @@ async function generationsIn(objects: ArchiveObjects): Promise<string[]> {
 async function survey(
   objects: ArchiveObjects,
   generation: string,
-  viewer: ListingCluster,
+  viewer: ClusterListingObjectStore,
 ): Promise<Survey> {
   const catalog = new RestorePointCatalog(objects);
   const size = { objects: 0, bytes: 0 };
@@ -153,8 +161,8 @@ async function survey(
   }
   const pins = await intactPins(catalog);
   const pinned = pins.filter(({ owner }) => owner === generation).map(({ head }) => head);
-  const ids = await objects.names(pointsFolder(generation));
-  const last = await undefinedIfLost(catalog.published(generation, ids.at(-1) ?? 'none'));
+  const ids = await objects.names(restorePointsFolder(generation));
+  const last = await undefinedIfObjectLost(catalog.published(generation, ids.at(-1) ?? 'none'));
   const lastPointMs = last?.point.timeMs ?? 0;
   const heartbeat = await catalog.lastHeartbeat(generation);
   // If the cluster made a restore point after its last heartbeat had expired, it runs a version
@@ -162,7 +170,7 @@ async function survey(
   // stopped.
   const isCurrent = heartbeat !== undefined && heartbeat.aliveUntilMs >= lastPointMs;
   const aliveUntilMs = isCurrent ? heartbeat.aliveUntilMs : lastPointMs + POINT_LIFE_MS;
-  const released = await objects.find(RELEASED_FOLDER + generation);
+  const released = await objects.find(RELEASED_CLUSTERS_FOLDER + generation);
   const identity = released ?? (await objects.find(CLUSTERS_FOLDER + generation));
   let state = viewer.nowMs < aliveUntilMs ? 'alive' : 'silent';
   if (generation === viewer.generation) state = 'own';
@@ -191,7 +199,7 @@ async function topicsOf(
   heads: readonly RestorePointHead[],
 ): Promise<string[]> {
   const lists = heads.map(({ topics }) =>
-    undefinedIfLost(objects.decode(topics, PointTopicsCodec)),
+    undefinedIfObjectLost(objects.decode(topics, PointTopicsCodec)),
   );
   const names = (await Promise.all(lists)).flatMap((list) => [...(list?.names.values() ?? [])]);
   return [...new Set(names)].sort();

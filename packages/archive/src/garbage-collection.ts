@@ -23,22 +23,22 @@ import { extentId } from './extent-cache.ts';
 import {
   CLUSTERS_FOLDER,
   PINS_FOLDER,
-  RELEASED_FOLDER,
+  RELEASED_CLUSTERS_FOLDER,
   erasedFolder,
   originalKey,
-  ownerOfPin,
-  pointsFolder,
-  redactedFolder,
-  parseKeySuffix,
+  clusterFolderOfPin,
+  restorePointsFolder,
+  redactedObjectsFolder,
+  parseObjectKeySuffix,
   tailsFolder,
-  topicKey,
+  topicIdInObjectKey,
 } from './keys.ts';
 import type { ObjectKeyScope } from './keys.ts';
-import { inParallel, storeUnavailableError, undefinedIfLost } from './archive-objects.ts';
+import { inParallel, storeUnavailableError, undefinedIfObjectLost } from './archive-objects.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
 import { ReachableObjects } from './reachable-objects.ts';
 import type { ManifestPointer } from './reachable-objects.ts';
-import { eraseBlocks } from './tails.ts';
+import { zeroErasedTopicBlocks } from './tails.ts';
 
 /** Garbage collection gives up after this many consecutive operations find the object store unavailable. */
 const UNANSWERED_MAX = 50;
@@ -94,7 +94,7 @@ export interface GarbageCollectionResult {
  * topics, their records are overwritten with zeros. If `erased` is given, this also erases the
  * leftover records of permanently deleted topics that no backup lists any more.
  */
-export const collectGarbage = (
+export const collectArchiveGarbage = (
   deps: GarbageCollectionDeps,
   roots: GarbageCollectionRoots,
   erased?: readonly string[],
@@ -123,7 +123,7 @@ class GarbageCollection {
   async run(erased: readonly string[] | undefined): Promise<GarbageCollectionResult> {
     const { generation } = this.#roots;
     const released: string[] = [];
-    for (const folder of await this.#objects.names(RELEASED_FOLDER)) {
+    for (const folder of await this.#objects.names(RELEASED_CLUSTERS_FOLDER)) {
       if (folder === generation)
         throw storeUnavailableError(`the folder ${generation} was released`);
       if (await this.#attempt(this.#unregister(folder))) released.push(folder);
@@ -152,10 +152,11 @@ class GarbageCollection {
   async #unregister(folder: string): Promise<void> {
     const objects = this.#objects;
     await objects.delete(CLUSTERS_FOLDER + folder);
-    const ids = await objects.names(pointsFolder(folder));
+    const ids = await objects.names(restorePointsFolder(folder));
     await inParallel(ids, (id) => this.#catalog.unpublish(folder, id));
     for (const name of await objects.names(PINS_FOLDER))
-      if (ownerOfPin(PINS_FOLDER + name) === folder) await objects.delete(PINS_FOLDER + name);
+      if (clusterFolderOfPin(PINS_FOLDER + name) === folder)
+        await objects.delete(PINS_FOLDER + name);
   }
 
   /**
@@ -179,21 +180,23 @@ class GarbageCollection {
     const own = new Map<string, RestorePointHead | StoreError>();
     let pins = await this.#catalog.pins();
     const [, source] =
-      [...pins].find(([key, pin]) => ownerOfPin(key) === generation && this.#isSource(pin)) ?? [];
+      [...pins].find(
+        ([key, pin]) => clusterFolderOfPin(key) === generation && this.#isSource(pin),
+      ) ?? [];
     if (source !== undefined && this.#isSource(source))
       await this.#attempt(this.#unpinTopics(source, isErased, released));
     const unpinned = new Map<string, TopicFlagLookup>();
-    for (const owner of new Set([...pins.keys()].map(ownerOfPin)))
+    for (const owner of new Set([...pins.keys()].map(clusterFolderOfPin)))
       unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
     // A restored cluster writes a pin object to keep its source backup from being deleted. List the
     // pins again: since the first listing, a new cluster may have pinned a topic that all other
     // clusters have now given up. Missing that pin would delete records that the new cluster needs.
     if (pins.size > 0) pins = await this.#catalog.pins();
     for (const [key, head] of pins) {
-      const isOwn = ownerOfPin(key) === generation;
+      const isOwn = clusterFolderOfPin(key) === generation;
       if (isOwn) own.set(key, head);
       if (!isOwn || released.length > 0)
-        await reachable.addPin(key, head, unpinned.get(ownerOfPin(key)));
+        await reachable.addPin(key, head, unpinned.get(clusterFolderOfPin(key)));
     }
     return borrows ? this.#renewPins(own) : [...own.keys()];
   }
@@ -216,7 +219,7 @@ class GarbageCollection {
     const { generation, hasTopic } = this.#roots;
     const folder = source.point.generation;
     const isUnpinned = await this.#catalog.unpinnedBy(generation);
-    const backups = (await undefinedIfLost(partitionBackupsOf(this.#objects, source))) ?? [];
+    const backups = (await undefinedIfObjectLost(partitionBackupsOf(this.#objects, source))) ?? [];
     for (const topicId of new Set(backups.map((backup) => backup.topicId))) {
       if (hasTopic(topicId) || (released.length === 0 && !isErased(topicId))) continue;
       if (!isUnpinned(topicId)) {
@@ -252,11 +255,11 @@ class GarbageCollection {
     const { generation, purged } = this.#roots;
     const unnamed = [...purged].filter((topicId) => !reachable.topics.has(topicId));
     const gone = new Set(erased && [...erased, ...unnamed]);
-    const goneByKey = new Map([...gone].map((topicId) => [topicKey(topicId), topicId]));
+    const goneByKey = new Map([...gone].map((topicId) => [topicIdInObjectKey(topicId), topicId]));
     const [lastHeartbeat] = await this.#catalog.heartbeatKeys(generation);
 
     const redact = (key: string): Promise<void> =>
-      eraseBlocks(
+      zeroErasedTopicBlocks(
         this.#objects,
         key,
         this.#roots,
@@ -271,7 +274,7 @@ class GarbageCollection {
       const original = originalKey(key);
       // Keep the cluster's newest heartbeat object. Also keep objects with fixed keys (no random
       // suffix), such as the root objects of restore points.
-      if (key === lastHeartbeat || parseKeySuffix(original) === undefined) return;
+      if (key === lastHeartbeat || parseObjectKeySuffix(original) === undefined) return;
       const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
       const isGone = goneTopic !== undefined;
       const mayHoldErased = erased !== undefined && original.startsWith(tailsFolder(generation));
@@ -301,7 +304,7 @@ class GarbageCollection {
       const tails = page.filter(({ key }) => originalKey(key).startsWith(tailsFolder(folder)));
       await inParallel(tails, ({ key }) => this.#redactReleased(key), ERASED_AT_ONCE);
     }
-    if (isEmpty) await this.#attempt(this.#delete(RELEASED_FOLDER + folder));
+    if (isEmpty) await this.#attempt(this.#delete(RELEASED_CLUSTERS_FOLDER + folder));
   }
 
   /** Overwrites the records of erased topics with zeros, in an object of a decommissioned cluster. */
@@ -313,12 +316,13 @@ class GarbageCollection {
     // A rewritten object is stored under a key that ends in a version number, which must increase.
     // Normally this cluster's garbage collection counter supplies it. But any cluster may rewrite
     // the objects of a decommissioned one, and their counters differ. So use the last version + 1.
-    const round = key === original ? 0 : Number(key.slice(redactedFolder(original).length)) + 1;
+    const round =
+      key === original ? 0 : Number(key.slice(redactedObjectsFolder(original).length)) + 1;
     const isErased = ({ topicId, position }: TailBlock): boolean =>
       reachable.unpinned.has(topicId) &&
       !reachable.borrowed.has(extentId({ key: original, position }));
     await this.#attempt(
-      eraseBlocks(
+      zeroErasedTopicBlocks(
         this.#objects,
         key,
         { ...this.#roots, round },
@@ -339,14 +343,14 @@ class GarbageCollection {
    * it.
    */
   #partsInUse(key: string): ReadonlyMap<number, number> | undefined {
-    const isNew = (parseKeySuffix(key)?.round ?? Infinity) >= this.#roots.round;
+    const isNew = (parseObjectKeySuffix(key)?.round ?? Infinity) >= this.#roots.round;
     if (isNew || this.#reachable.mayHave(key, false)) return undefined;
     return this.#reachable.tailParts?.get(key) ?? new Map();
   }
 
   #isOld(key: string): boolean {
     const limit = this.#roots.round - 1;
-    return (parseKeySuffix(key)?.round ?? Infinity) < limit;
+    return (parseObjectKeySuffix(key)?.round ?? Infinity) < limit;
   }
 
   async #delete(key: string): Promise<void> {

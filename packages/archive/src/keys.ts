@@ -17,9 +17,9 @@ export interface ArchivedPartitionId {
 
 export const CLUSTERS_FOLDER = 'clusters/';
 export const PINS_FOLDER = 'pins/';
-export const RELEASED_FOLDER = 'released/';
+export const RELEASED_CLUSTERS_FOLDER = 'released/';
 
-export const pointsFolder = (generation: string): string => `${generation}/points/`;
+export const restorePointsFolder = (generation: string): string => `${generation}/points/`;
 export const erasedFolder = (generation: string): string => `${generation}/erased/`;
 export const unpinnedFolder = (generation: string): string => `${generation}/unpinned/`;
 export const tailsFolder = (generation: string): string => `${generation}/tails/`;
@@ -28,10 +28,11 @@ const rangesFolder = (generation: string): string => `${generation}/ranges/`;
 export const heartbeatsFolder = (generation: string): string => `${generation}/heartbeats/`;
 
 /** Returns the top-level folder of an object key. Each cluster has one, named by a random id (its generation). */
-export const generationOf = (key: string): string => key.slice(0, key.indexOf('/'));
+export const clusterFolderOfObjectKey = (key: string): string => key.slice(0, key.indexOf('/'));
 
 /** Given the key of an object in `pins/`, returns the folder name of the cluster that wrote it. */
-export const ownerOfPin = (key: string): string => key.slice(PINS_FOLDER.length, key.indexOf('-'));
+export const clusterFolderOfPin = (key: string): string =>
+  key.slice(PINS_FOLDER.length, key.indexOf('-'));
 
 /** Given the key of an object with uploaded records, returns the key of the backup copy of its index pages. */
 export const indexCopyKey = (key: string): string => key.replace('/ranges/', '/indexes/');
@@ -41,7 +42,8 @@ export const spareIndexPagesFolder = (key: string, position: number): string =>
   `${indexCopyKey(key)}-spare-${position}/`;
 
 /** The folder for copies of the object `key` in which the records of erased topics are replaced by zeros. */
-export const redactedFolder = (key: string): string => `${key.replace('/tails/', '/redacted/')}/`;
+export const redactedObjectsFolder = (key: string): string =>
+  `${key.replace('/tails/', '/redacted/')}/`;
 
 /** Maps the key of a copy in `indexes/` or `redacted/` to the original object's key. Other keys are unchanged. */
 export const originalKey = (key: string): string =>
@@ -58,7 +60,7 @@ const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345678
 /**
  * The topic id as it appears in object keys. It is in hex, because some file systems ignore case.
  */
-export function topicKey(topicId: string): string {
+export function topicIdInObjectKey(topicId: string): string {
   let bits = 0n;
   for (const digit of topicId) bits = (bits << 6n) | BigInt(BASE64URL.indexOf(digit));
   return (bits >> 4n).toString(16).padStart(32, '0');
@@ -79,19 +81,19 @@ export function rangeObjectKey(
   at: ArchivedPartitionId & { readonly offset: number; readonly leaderEpoch: number },
   random: Random,
 ): string {
-  const folder = `${rangesFolder(scope.generation)}${topicKey(at.topicId)}/${at.partition}`;
+  const folder = `${rangesFolder(scope.generation)}${topicIdInObjectKey(at.topicId)}/${at.partition}`;
   return uniqueObjectKey(`${folder}/${at.offset}-${at.leaderEpoch}`, scope, random);
 }
 
 /** Parses the first record offset from the key of an object with uploaded records. */
-export const firstOffsetOfKey = (key: string): number =>
+export const firstOffsetOfObjectKey = (key: string): number =>
   Number.parseInt(key.slice(key.lastIndexOf('/') + 1), 10);
 
 /**
  * Parses the `-ROUND-RANDOM` suffix of an object key. ROUND is the number of the garbage collection
  * round in which the upload began. Returns undefined if the key has no such suffix.
  */
-export function parseKeySuffix(key: string): { round: number; random: number } | undefined {
+export function parseObjectKeySuffix(key: string): { round: number; random: number } | undefined {
   const [, round, random] = /-(\d+)-([\da-f]{12})$/.exec(key) ?? [];
   if (random === undefined) return undefined;
   return { round: Number(round), random: Number.parseInt(random, 16) };

@@ -1,5 +1,5 @@
 /** The result of a lookup whose value is not in memory yet, but on its way from the object store. */
-export class PendingLoad {
+export class PendingObjectStoreLoad {
   /** Resolves when the lookup is worth repeating. It never rejects: the repeated lookup throws instead. */
   readonly ready: Promise<void>;
 
@@ -8,13 +8,13 @@ export class PendingLoad {
   }
 }
 
-/** Calls `lookUp` until it returns a value. Whenever it returns `PendingLoad`, waits for that download. */
-export async function untilLoaded<Value extends object>(
-  lookUp: () => Value | PendingLoad,
+/** Calls `lookUp` until it returns a value. Whenever it returns `PendingObjectStoreLoad`, waits for that download. */
+export async function untilLoadedFromObjectStore<Value extends object>(
+  lookUp: () => Value | PendingObjectStoreLoad,
 ): Promise<Value> {
   for (;;) {
     const found = lookUp();
-    if (!(found instanceof PendingLoad)) return found;
+    if (!(found instanceof PendingObjectStoreLoad)) return found;
     await found.ready;
   }
 }

@@ -1,7 +1,7 @@
 /** Edits a manifest (the index of a partition's uploaded records) to repair it, or to trim its start or end. */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
-import { fillerUpTo } from '@relevo/log/partition/log-rewind';
+import { shortenGapFillerBatch } from '@relevo/log/partition/log-rewind';
 import {
   ManifestCodec,
   manifest as newManifest,
@@ -13,14 +13,14 @@ import {
   totalEntryBytes,
   walkManifest,
   addRangeToManifest,
-  entriesInRange,
+  manifestEntriesInRange,
 } from './manifest.ts';
 import type { ManifestPageReader } from './manifest.ts';
-import { ObjectBuilder, undefinedIfLost } from './archive-objects.ts';
+import { ArchiveObjectBuilder, undefinedIfObjectLost } from './archive-objects.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
-import { addBlock, finishRange } from './range-writer.ts';
-import type { FinishedRange } from './range-writer.ts';
-import { checkExtent } from './verify-upload.ts';
+import { addBatchBlockToObject, finishArchiveRange } from './range-writer.ts';
+import type { FinishedArchiveRange } from './range-writer.ts';
+import { verifyObjectExtent } from './verify-upload.ts';
 import { sliceBatches } from './remote-logs.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
@@ -36,10 +36,10 @@ export async function truncatedManifestRoot(
   nowMs: number,
 ): Promise<Manifest> {
   const truncated = async (entries: readonly ManifestEntry[]): Promise<ManifestEntry[]> => {
-    const kept = entriesInRange(entries, startOffset, upTo);
+    const kept = manifestEntriesInRange(entries, startOffset, upTo);
     const last = kept.at(-1);
     if (last === undefined || last.height === RANGE_LEVEL) return kept;
-    const page = await undefinedIfLost(objects.decode(last.extent, ManifestCodec));
+    const page = await undefinedIfObjectLost(objects.decode(last.extent, ManifestCodec));
     return page ? [...kept.slice(0, -1), ...(await truncated(page.entries))] : kept;
   };
   const lostRoot = manifestEntry({
@@ -51,7 +51,7 @@ export async function truncatedManifestRoot(
     endsMs: nowMs,
   });
   const root =
-    (await undefinedIfLost(objects.decode(extent, ManifestCodec))) ??
+    (await undefinedIfObjectLost(objects.decode(extent, ManifestCodec))) ??
     newManifest({ entries: [lostRoot] });
   return {
     ...root,
@@ -96,10 +96,10 @@ export async function concatManifests(
   { manifest }: RemoteLog,
   rest: ManifestSuffix,
   key: string,
-): Promise<FinishedRange> {
+): Promise<FinishedArchiveRange> {
   const { entries } = await objects.decode(manifest, ManifestCodec);
-  const object = new ObjectBuilder(key, objects.crc32c);
-  return finishRange(object, [], {
+  const object = new ArchiveObjectBuilder(key, objects.crc32c);
+  return finishArchiveRange(object, [], {
     ...rest.root,
     entries: [...entries, ...rest.root.entries],
     producers: rest.root.producers && object.add(rest.producers),
@@ -111,28 +111,32 @@ export async function concatManifests(
  * damaged, by removing the reference to the snapshot. A restore then starts with empty producer
  * state instead of failing. Returns undefined if no such repair is needed.
  */
-export async function withoutLostProducers(
+export async function withoutLostProducerSnapshot(
   objects: ArchiveObjects,
   { manifest }: RemoteLog,
   key: string,
-): Promise<FinishedRange | undefined> {
-  const root = await undefinedIfLost(objects.decode(manifest, ManifestCodec));
-  if (!root?.producers || (await checkExtent({ objects }, root.producers)) === '') return undefined;
-  return finishRange(new ObjectBuilder(key, objects.crc32c), [], { ...root, producers: undefined });
+): Promise<FinishedArchiveRange | undefined> {
+  const root = await undefinedIfObjectLost(objects.decode(manifest, ManifestCodec));
+  if (!root?.producers || (await verifyObjectExtent({ objects }, root.producers)) === '')
+    return undefined;
+  return finishArchiveRange(new ArchiveObjectBuilder(key, objects.crc32c), [], {
+    ...root,
+    producers: undefined,
+  });
 }
 
 /**
  * Copies `first`, a partition's oldest uploaded offset range, to a new object without the batches
  * below the log start offset. The old object can then be garbage-collected.
  */
-export async function trimFirstRange(
+export async function trimOldestUploadedRange(
   objects: ArchiveObjects,
   { manifest, startOffset }: RemoteLog,
   first: ManifestEntry,
   { key, nowMs }: { readonly key: string; readonly nowMs: number },
-): Promise<FinishedRange> {
+): Promise<FinishedArchiveRange> {
   const read: ManifestPageReader = (extent) => objects.decode(extent, ManifestCodec);
-  const object = new ObjectBuilder(key, objects.crc32c);
+  const object = new ArchiveObjectBuilder(key, objects.crc32c);
   const blocks: ManifestEntry[] = [];
   for await (const block of walkManifest(
     read,
@@ -154,12 +158,12 @@ export async function trimFirstRange(
   for await (const entry of walkManifest(read, manifest, first.endOffset, listsFirst))
     entries.push(entry);
   const root = await objects.decode(manifest, ManifestCodec);
-  const snapshot = root.producers && (await undefinedIfLost(objects.read(root.producers)));
+  const snapshot = root.producers && (await undefinedIfObjectLost(objects.read(root.producers)));
   const producers = snapshot && object.add(snapshot);
-  return finishRange(object, blocks, { ...root, entries, producers, refreshedMs: nowMs });
+  return finishArchiveRange(object, blocks, { ...root, entries, producers, refreshedMs: nowMs });
 }
 
-export interface RewoundManifest extends FinishedRange {
+export interface RewoundManifest extends FinishedArchiveRange {
   readonly lastEpoch: number;
   readonly bytes: number;
   /** Whether all records below the truncation offset are known to be intact, and none was compacted away. */
@@ -178,28 +182,28 @@ export async function rewoundManifest(
 ): Promise<RewoundManifest> {
   const read: ManifestPageReader = (extent) => objects.decode(extent, ManifestCodec);
   const upTo = log.endOffset as Offset;
-  const found = await undefinedIfLost(
+  const found = await undefinedIfObjectLost(
     walkManifest(read, log.manifest, upTo - 1, undefined, upTo).next(),
   );
   const last = found?.done === false ? found.value : undefined;
-  const stored = last && (await undefinedIfLost(objects.read(last.extent)));
+  const stored = last && (await undefinedIfObjectLost(objects.read(last.extent)));
   const startOffset = stored ? Math.max(last.startOffset, log.startOffset) : upTo;
   const root = await truncatedManifestRoot(objects, log, upTo, nowMs);
-  const object = new ObjectBuilder(keyAt(startOffset), objects.crc32c);
+  const object = new ArchiveObjectBuilder(keyAt(startOffset), objects.crc32c);
   const blocks: ManifestEntry[] = [];
   if (stored) {
-    const filler = fillerUpTo(sliceBatches(stored, upTo), upTo, objects.crc32c);
+    const filler = shortenGapFillerBatch(sliceBatches(stored, upTo), upTo, objects.crc32c);
     const batches = concatBytes([
       sliceBatches(stored, startOffset, { upTo }),
       ...(filler ? [filler] : []),
     ]);
     const aborted = last.aborted.filter(({ firstOffset }) => firstOffset < upTo);
-    blocks.push(addBlock(object, { startOffset, batches, aborted }, nowMs));
+    blocks.push(addBatchBlockToObject(object, { startOffset, batches, aborted }, nowMs));
   }
-  const kept = entriesInRange(root.entries, log.startOffset, startOffset);
+  const kept = manifestEntriesInRange(root.entries, log.startOffset, startOffset);
   const entries = stored ? addRangeToManifest(kept, blocks, object) : kept;
   return {
-    ...finishRange(object, blocks, { ...root, entries }),
+    ...finishArchiveRange(object, blocks, { ...root, entries }),
     lastEpoch: root.epochs.at(-1)?.epoch ?? -1,
     bytes: totalEntryBytes(entries),
     isWhole: blocks[0]?.endOffset === upTo && root.gapsBelow <= upTo,

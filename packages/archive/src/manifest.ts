@@ -14,9 +14,9 @@
 import { defined } from '@relevo/base/assert';
 import { ManifestPageCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, ManifestEntry, ManifestPage } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { ObjectBuilder } from './archive-objects.ts';
+import type { ArchiveObjectBuilder } from './archive-objects.ts';
 
-export const BLOCK_LEVEL = 0;
+export const MANIFEST_BLOCK_LEVEL = 0;
 export const RANGE_LEVEL = 1;
 const PAGE_ENTRIES = 64;
 
@@ -36,7 +36,7 @@ export const totalEntryBytes = (entries: readonly { readonly bytes: number }[]):
 export function addRangeToManifest(
   root: readonly ManifestEntry[],
   blocks: readonly ManifestEntry[],
-  object: ObjectBuilder,
+  object: ArchiveObjectBuilder,
 ): ManifestEntry[] {
   const entries = [...root, addPage(blocks, object)];
   const isAsLast = ({ height }: ManifestEntry): boolean => height === entries.at(-1)?.height;
@@ -45,7 +45,7 @@ export function addRangeToManifest(
   return entries;
 }
 
-function addPage(entries: readonly ManifestEntry[], object: ObjectBuilder): ManifestEntry {
+function addPage(entries: readonly ManifestEntry[], object: ArchiveObjectBuilder): ManifestEntry {
   const { height, startOffset } = defined(entries[0], 'an entry of a page');
   const highest = (field: 'endOffset' | 'maxTimestamp' | 'endsMs'): number =>
     entries.reduce((most, entry) => Math.max(most, entry[field]), -1);
@@ -73,14 +73,14 @@ export async function* walkManifest(
   upTo: number = Infinity,
 ): AsyncGenerator<ManifestEntry> {
   if (page === undefined) return;
-  for (const entry of entriesInRange((await read(page)).entries, from, upTo)) {
-    if (entry.height === BLOCK_LEVEL || !opens(entry)) yield entry;
+  for (const entry of manifestEntriesInRange((await read(page)).entries, from, upTo)) {
+    if (entry.height === MANIFEST_BLOCK_LEVEL || !opens(entry)) yield entry;
     else yield* walkManifest(read, entry.extent, from, opens, entry.endOffset);
   }
 }
 
 /** The entries with offsets between `from` and `upTo`. The last one is cut off at `upTo`. */
-export const entriesInRange = (
+export const manifestEntriesInRange = (
   entries: readonly ManifestEntry[],
   from: number,
   upTo: number,

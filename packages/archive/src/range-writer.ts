@@ -6,10 +6,13 @@
  */
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
-import { decodeSnapshot, encodeSnapshot } from '@relevo/log/producers/producer-snapshot';
+import {
+  decodeProducerSnapshot,
+  encodeProducerSnapshot,
+} from '@relevo/log/producers/producer-snapshot';
 import { ProducerState } from '@relevo/log/producers/producer-state';
-import { storedIn } from '@relevo/log/producers/transaction-state';
-import { markerOf } from '@relevo/log/segment/markers';
+import { markerStoredInSegment } from '@relevo/log/producers/transaction-state';
+import { decodeTransactionMarkerAt } from '@relevo/log/segment/markers';
 import { maxTimestampAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import { batchesOf } from '@relevo/record/validate';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -22,15 +25,20 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { encodeIndexCopy } from './index-copy.ts';
 import { indexCopyKey } from './keys.ts';
-import { BLOCK_LEVEL, RANGE_LEVEL, totalEntryBytes, addRangeToManifest } from './manifest.ts';
-import { ObjectBuilder } from './archive-objects.ts';
-import type { NewObject } from './archive-objects.ts';
+import {
+  MANIFEST_BLOCK_LEVEL,
+  RANGE_LEVEL,
+  totalEntryBytes,
+  addRangeToManifest,
+} from './manifest.ts';
+import { ArchiveObjectBuilder } from './archive-objects.ts';
+import type { UnstoredArchiveObject } from './archive-objects.ts';
 
 /**
  * The target size of a block, the unit that one request reads from the object store. A larger batch
  * is a block of its own.
  */
-export const BLOCK_BYTES: number = 1024 * 1024;
+export const ARCHIVE_BLOCK_BYTES: number = 1024 * 1024;
 
 /**
  * Consecutive whole batches that are stored and read as one unit in the object store. The first
@@ -42,7 +50,11 @@ export interface BatchBlock {
   readonly aborted: readonly AbortedSpan[];
 }
 
-export function addBlock(object: ObjectBuilder, block: BatchBlock, nowMs: number): ManifestEntry {
+export function addBatchBlockToObject(
+  object: ArchiveObjectBuilder,
+  block: BatchBlock,
+  nowMs: number,
+): ManifestEntry {
   const { startOffset, batches, aborted } = block;
   let endOffset = startOffset;
   let maxTimestamp = -1;
@@ -51,7 +63,7 @@ export function addBlock(object: ObjectBuilder, block: BatchBlock, nowMs: number
     maxTimestamp = Math.max(maxTimestamp, maxTimestampAt(batches, at));
   }
   return {
-    height: BLOCK_LEVEL,
+    height: MANIFEST_BLOCK_LEVEL,
     extent: object.add(batches),
     bytes: batches.length,
     startOffset,
@@ -69,8 +81,8 @@ export interface LogStateAtUpload {
   readonly knowsProducer: (id: ProducerId) => boolean;
 }
 
-export class RangeWriter {
-  readonly object: ObjectBuilder;
+export class ArchiveRangeWriter {
+  readonly object: ArchiveObjectBuilder;
   readonly #before: Manifest;
   readonly #crc32c: Crc32c;
   readonly #blocks: ManifestEntry[] = [];
@@ -83,11 +95,11 @@ export class RangeWriter {
 
   /** `before` is the index of the partition's earlier uploads, and `producers` the producer state after them. */
   constructor(key: string, before: Manifest, producers: Uint8Array, crc32c: Crc32c) {
-    this.object = new ObjectBuilder(key, crc32c);
+    this.object = new ArchiveObjectBuilder(key, crc32c);
     this.#before = before;
     this.#crc32c = crc32c;
     this.#epochs = [...before.epochs];
-    this.#producers.restore(decodeSnapshot(producers, crc32c) ?? []);
+    this.#producers.restore(decodeProducerSnapshot(producers, crc32c) ?? []);
   }
 
   get lastEpoch(): number {
@@ -102,10 +114,13 @@ export class RangeWriter {
       const header = readBatchHeader(batches, at);
       const epoch = header.partitionLeaderEpoch;
       if (epoch !== this.lastEpoch) this.#epochs.push({ epoch, startOffset: offset });
-      this.#producers.note(header, storedIn(0 as Offset, markerOf(header, batches, at)));
+      this.#producers.note(
+        header,
+        markerStoredInSegment(0 as Offset, decodeTransactionMarkerAt(header, batches, at)),
+      );
       offset = header.nextOffset;
     }
-    this.#blocks.push(addBlock(this.object, block, nowMs));
+    this.#blocks.push(addBatchBlockToObject(this.object, block, nowMs));
     return offset;
   }
 
@@ -113,7 +128,7 @@ export class RangeWriter {
    * Adds the new root of the manifest, the index of the partition's uploaded records, and returns
    * what must be uploaded.
    */
-  finish({ startOffset, gapsBelow, knowsProducer }: LogStateAtUpload): FinishedRange {
+  finish({ startOffset, gapsBelow, knowsProducer }: LogStateAtUpload): FinishedArchiveRange {
     const { object } = this;
     const kept = this.#before.entries.filter(({ endOffset }) => endOffset > startOffset);
     const producers = this.#producers
@@ -125,26 +140,28 @@ export class RangeWriter {
         (_, at, all) => (all[at + 1]?.startOffset ?? Infinity) > startOffset,
       ),
       producers:
-        producers.length === 0 ? undefined : object.add(encodeSnapshot(producers, this.#crc32c)),
+        producers.length === 0
+          ? undefined
+          : object.add(encodeProducerSnapshot(producers, this.#crc32c)),
       gapsBelow: Math.max(gapsBelow, this.#before.gapsBelow),
       refreshedMs: this.#before.refreshedMs,
     };
-    return finishRange(object, this.#blocks, root);
+    return finishArchiveRange(object, this.#blocks, root);
   }
 }
 
-export interface FinishedRange {
+export interface FinishedArchiveRange {
   /** The object key and byte range of the partition's new index. It is valid once `objects` are uploaded. */
   readonly manifest: Extent;
-  readonly objects: readonly NewObject[];
+  readonly objects: readonly UnstoredArchiveObject[];
 }
 
 /** Appends the partition's index (`root`) to an object with records, and returns the objects to upload. */
-export function finishRange(
-  object: ObjectBuilder,
+export function finishArchiveRange(
+  object: ArchiveObjectBuilder,
   blocks: readonly ManifestEntry[],
   root: Manifest,
-): FinishedRange {
+): FinishedArchiveRange {
   const manifest = object.add(ManifestCodec.encode(root));
   const listsOnlyItself =
     blocks.length > 0 && root.entries.length === 1 && root.entries[0]?.height === RANGE_LEVEL;

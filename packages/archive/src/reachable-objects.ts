@@ -17,9 +17,9 @@ import type { Extent, PartitionBackup, PointHead } from '@relevo/rpc/gen/cluster
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead, TopicFlagLookup } from './restore-point-catalog.ts';
 import { extentId } from './extent-cache.ts';
-import { PINS_FOLDER, generationOf, parseKeySuffix } from './keys.ts';
+import { PINS_FOLDER, clusterFolderOfObjectKey, parseObjectKeySuffix } from './keys.ts';
 import { RANGE_LEVEL } from './manifest.ts';
-import { inParallel, isMissingOrDamaged, undefinedIfLost } from './archive-objects.ts';
+import { inParallel, isObjectMissingOrDamaged, undefinedIfObjectLost } from './archive-objects.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
@@ -81,7 +81,7 @@ export class ReachableObjects {
    * reference from one of this cluster's backups is no reason to keep it.
    */
   mayHave(key: string, isErased: boolean): boolean {
-    const folder = generationOf(key);
+    const folder = clusterFolderOfObjectKey(key);
     for (const { generation, round, partition, owner } of this.#unreadable.values()) {
       if (isErased && owner === 'point' && partition === undefined) continue;
       if (partition !== undefined && partition !== partitionOf(key)) continue;
@@ -100,7 +100,7 @@ export class ReachableObjects {
     const folder = folderOf(extent.key);
     const found = this.#found.get(folder) ?? new Set();
     this.#found.set(folder, found.add(randomOf(extent.key)));
-    this.generations.add(generationOf(extent.key));
+    this.generations.add(clusterFolderOfObjectKey(extent.key));
     if (this.tailParts === undefined || !folder.endsWith('/tails')) return;
     const parts = this.tailParts.get(extent.key) ?? new Map<number, number>();
     this.tailParts.set(extent.key, parts.set(extent.position, extent.length));
@@ -161,7 +161,8 @@ export class ReachableObjects {
         return;
       }
       const isGone =
-        isErased(backup.topicId) && !(await undefinedIfLost(this.#objects.read(backup.manifest)));
+        isErased(backup.topicId) &&
+        !(await undefinedIfObjectLost(this.#objects.read(backup.manifest)));
       if (isGone) return;
       this.topics.add(backup.topicId);
       await this.#addBackup(backup, 'pin');
@@ -177,7 +178,10 @@ export class ReachableObjects {
   async #addBackup(backup: PartitionBackup, owner: Owner): Promise<void> {
     for (const { extent } of backup.tail) {
       this.add(extent);
-      if (extent && (owner !== 'point' || generationOf(extent.key) !== this.#generation))
+      if (
+        extent &&
+        (owner !== 'point' || clusterFolderOfObjectKey(extent.key) !== this.#generation)
+      )
         this.borrowed.add(extentId(extent));
     }
     await this.#addPage(backup.manifest, backup.startOffset, owner);
@@ -206,7 +210,7 @@ export class ReachableObjects {
     try {
       return await this.#objects.decode(extent, codec);
     } catch (error) {
-      if (!isMissingOrDamaged(error)) throw error;
+      if (!isObjectMissingOrDamaged(error)) throw error;
       this.#markUnreadable(extent.key, error, owner);
       return undefined;
     }
@@ -214,7 +218,7 @@ export class ReachableObjects {
 
   #markUnreadable(key: string, { message }: StoreError, owner: Owner): void {
     const doubt = {
-      generation: generationOf(key),
+      generation: clusterFolderOfObjectKey(key),
       round: roundOf(key),
       partition: partitionOf(key),
       owner,
@@ -225,7 +229,7 @@ export class ReachableObjects {
   }
 }
 
-const roundOf = (key: string): number => parseKeySuffix(key)?.round ?? Infinity;
+const roundOf = (key: string): number => parseObjectKeySuffix(key)?.round ?? Infinity;
 const folderOf = (key: string): string => key.slice(0, key.lastIndexOf('/'));
 const partitionOf = (key: string): string | undefined => key.split('/')[3];
-const randomOf = (key: string): number => parseKeySuffix(key)?.random ?? -1;
+const randomOf = (key: string): number => parseObjectKeySuffix(key)?.random ?? -1;

@@ -6,16 +6,16 @@ import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Ports } from '@relevo/base/ports';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
-import { nextOffsetAt, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import { nextOffsetAt, readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
-import { PendingLoad, untilLoaded } from './loading.ts';
+import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from './loading.ts';
 import { ExtentCache } from './extent-cache.ts';
-import { BLOCK_LEVEL, RANGE_LEVEL, extentOf, walkManifest } from './manifest.ts';
+import { MANIFEST_BLOCK_LEVEL, RANGE_LEVEL, extentOf, walkManifest } from './manifest.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
 import type { BatchBlock } from './range-writer.ts';
 import { createRateLimiter } from './rate-limit.ts';
@@ -93,7 +93,7 @@ export class RemoteLogs {
   readonly page = (extent: Extent): Promise<Manifest> => this.#pages.get(extent);
 
   /** Returns a cached manifest page, or starts to load it. See `ExtentCache.peek`. */
-  peekPage(extent: Extent): Manifest | PendingLoad {
+  peekPage(extent: Extent): Manifest | PendingObjectStoreLoad {
     return this.#pages.peek(extent);
   }
 
@@ -102,9 +102,9 @@ export class RemoteLogs {
    * a StoreError. Copy the block's bytes before any `await`, because their memory is reused. To
    * enable read-ahead, pass the same `reader` object in each call for a partition.
    */
-  block(log: RemoteLog, offset: number, reader?: object): BatchBlock | PendingLoad {
+  block(log: RemoteLog, offset: number, reader?: object): BatchBlock | PendingObjectStoreLoad {
     const entry = this.#locate(log.manifest, offset);
-    if (entry instanceof PendingLoad) return entry;
+    if (entry instanceof PendingObjectStoreLoad) return entry;
     if (entry === undefined || entry.startOffset > offset) {
       const what = `offset ${offset} is neither on the disk nor in ${this.#deps.objects.location}`;
       throw new StoreError('NOT_FOUND', `${what}: continue at a later offset`);
@@ -113,11 +113,14 @@ export class RemoteLogs {
     const batches = this.#blocks.peek(extentOf(entry));
     if (reader !== undefined) {
       const before = wasAsked ? (this.#readAhead.get(reader) ?? 1) : 1;
-      const count = Math.min(batches instanceof PendingLoad ? 2 * before : before, READ_AHEAD_MAX);
+      const count = Math.min(
+        batches instanceof PendingObjectStoreLoad ? 2 * before : before,
+        READ_AHEAD_MAX,
+      );
       this.#readAhead.set(reader, count);
       this.#prefetch(log, entry.endOffset, count);
     }
-    if (batches instanceof PendingLoad) return batches;
+    if (batches instanceof PendingObjectStoreLoad) return batches;
     return { startOffset: entry.startOffset, batches, aborted: entry.aborted };
   }
 
@@ -173,9 +176,9 @@ export class RemoteLogs {
     from: number,
     sinceMs: number,
   ): AsyncGenerator<TimestampedOffset> {
-    const bytes = await untilLoaded(() => {
+    const bytes = await untilLoadedFromObjectStore(() => {
       const cached = this.#blocks.peek(extentOf(block));
-      return cached instanceof PendingLoad ? cached : cached.slice();
+      return cached instanceof PendingObjectStoreLoad ? cached : cached.slice();
     });
     let wantedMs = sinceMs;
     for (const { at } of batchesOf(bytes)) {
@@ -194,14 +197,17 @@ export class RemoteLogs {
 
   /**
    * Finds the first block of batches that ends above `offset`, by descending from the index page at
-   * `extent`. Returns `PendingLoad` if a page must be downloaded first.
+   * `extent`. Returns `PendingObjectStoreLoad` if a page must be downloaded first.
    */
-  #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | PendingLoad {
+  #locate(
+    extent: Extent | undefined,
+    offset: number,
+  ): ManifestEntry | undefined | PendingObjectStoreLoad {
     const page = extent && this.#pages.peek(extent);
-    if (page === undefined || page instanceof PendingLoad) return page;
+    if (page === undefined || page instanceof PendingObjectStoreLoad) return page;
     const at = page.entries.findIndex(({ endOffset }) => endOffset > offset);
     const [entry, next] = at < 0 ? [] : page.entries.slice(at, at + 2);
-    if (entry?.height === BLOCK_LEVEL) return entry;
+    if (entry?.height === MANIFEST_BLOCK_LEVEL) return entry;
     // Prefetch the index page of the next uploaded object, so that a sequential reader need not
     // wait for that page when it gets there.
     if (next?.height === RANGE_LEVEL) this.#pages.prefetch(extentOf(next));
@@ -212,7 +218,7 @@ export class RemoteLogs {
     try {
       for (let offset = from, left = count; left > 0; left--) {
         const entry = this.#locate(manifest, offset);
-        if (entry === undefined || entry instanceof PendingLoad) return;
+        if (entry === undefined || entry instanceof PendingObjectStoreLoad) return;
         if (!this.#blocks.prefetch(extentOf(entry))) return;
         offset = entry.endOffset;
       }
@@ -223,7 +229,7 @@ export class RemoteLogs {
   }
 }
 
-export interface SliceLimits {
+export interface BatchSliceLimits {
   readonly upTo?: Offset;
   readonly maxBytes?: number;
   readonly atLeastOne?: boolean;
@@ -236,15 +242,15 @@ export interface SliceLimits {
 export function sliceBatches(
   bytes: Uint8Array,
   from: number,
-  limits: SliceLimits = {},
+  limits: BatchSliceLimits = {},
 ): Uint8Array {
   const { upTo = Infinity, maxBytes = Infinity, atLeastOne = true } = limits;
   let start = 0;
   while (start < bytes.length && nextOffsetAt(bytes, start) <= from)
-    start += sizeInBytesAt(bytes, start);
+    start += batchSizeAt(bytes, start);
   let end = start;
   while (end < bytes.length && nextOffsetAt(bytes, end) <= upTo) {
-    const next = end + sizeInBytesAt(bytes, end);
+    const next = end + batchSizeAt(bytes, end);
     if (next - start > maxBytes && !(atLeastOne && end === start)) break;
     end = next;
   }

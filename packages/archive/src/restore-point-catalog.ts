@@ -13,24 +13,24 @@ import type { ClusterHeartbeat, Extent, PointHead } from '@relevo/rpc/gen/cluste
 import {
   CLUSTERS_FOLDER,
   PINS_FOLDER,
-  RELEASED_FOLDER,
+  RELEASED_CLUSTERS_FOLDER,
   erasedFolder,
   heartbeatsFolder,
   isRestorePointId,
-  pointsFolder,
-  parseKeySuffix,
-  topicKey,
+  restorePointsFolder,
+  parseObjectKeySuffix,
+  topicIdInObjectKey,
   uniqueObjectKey,
   unpinnedFolder,
 } from './keys.ts';
 import type { ObjectKeyScope } from './keys.ts';
 import {
   inParallel,
-  isMissingOrDamaged,
+  isObjectMissingOrDamaged,
   storeUnavailableError,
-  undefinedIfLost,
+  undefinedIfObjectLost,
 } from './archive-objects.ts';
-import type { NewObject, ArchiveObjects } from './archive-objects.ts';
+import type { UnstoredArchiveObject, ArchiveObjects } from './archive-objects.ts';
 
 const FORMAT = 1;
 /**
@@ -55,7 +55,7 @@ export interface RestorePointHead extends PointHead {
   readonly point: RestorePointSummary;
 }
 
-export const isCompletePoint = ({ point }: RestorePointHead): boolean =>
+export const isCompleteRestorePoint = ({ point }: RestorePointHead): boolean =>
   point.stalePartitions.length === 0;
 
 /** Sorts points by time, and those of one cluster in the order in which they were made, whatever its clocks said. */
@@ -99,11 +99,11 @@ export class RestorePointCatalog {
   }
 
   unpublish(generation: string, id: string): Promise<void> {
-    return this.#objects.delete(pointsFolder(generation) + id);
+    return this.#objects.delete(restorePointsFolder(generation) + id);
   }
 
   published(generation: string, id: string): Promise<RestorePointHead | undefined> {
-    return this.#read(pointsFolder(generation) + id);
+    return this.#read(restorePointsFolder(generation) + id);
   }
 
   /**
@@ -130,12 +130,12 @@ export class RestorePointCatalog {
     const heads: RestorePointHead[] = [];
     const problems: string[] = [];
     for (const generation of await this.#objects.names(CLUSTERS_FOLDER)) {
-      await inParallel(await this.#objects.names(pointsFolder(generation)), async (id) => {
+      await inParallel(await this.#objects.names(restorePointsFolder(generation)), async (id) => {
         try {
           const head = await this.published(generation, id);
           if (head !== undefined) heads.push(head);
         } catch (error) {
-          if (!isMissingOrDamaged(error)) throw error;
+          if (!isObjectMissingOrDamaged(error)) throw error;
           problems.push(error.message);
         }
       });
@@ -186,7 +186,7 @@ export class RestorePointCatalog {
     const pins = new Map<string, RestorePointHead | StoreError>();
     for (const name of await this.#objects.names(PINS_FOLDER)) {
       const head = await this.#read(PINS_FOLDER + name).catch((error: unknown) => {
-        if (isMissingOrDamaged(error)) return error;
+        if (isObjectMissingOrDamaged(error)) return error;
         throw error;
       });
       // This pin (a restored cluster's claim on backup data) was deleted after the pins were
@@ -221,7 +221,7 @@ export class RestorePointCatalog {
   /** Marks a decommissioned cluster's folder in the object store, so that other clusters garbage-collect it. */
   markReleased(generation: string, clusterId: string): Promise<void> {
     return this.#objects.putIfAbsent({
-      key: RELEASED_FOLDER + generation,
+      key: RELEASED_CLUSTERS_FOLDER + generation,
       parts: [utf8Encode(`${clusterId}\n`)],
     });
   }
@@ -245,7 +245,7 @@ export class RestorePointCatalog {
    */
   async heartbeatKeys(generation: string): Promise<string[]> {
     const folder = heartbeatsFolder(generation);
-    const roundOf = (name: string): number => parseKeySuffix(name)?.round ?? -1;
+    const roundOf = (name: string): number => parseObjectKeySuffix(name)?.round ?? -1;
     const names = (await this.#objects.names(folder)).reverse();
     return names.sort((a, b) => roundOf(b) - roundOf(a)).map((name) => folder + name);
   }
@@ -253,29 +253,29 @@ export class RestorePointCatalog {
   /** Reads the newest undamaged heartbeat: an object that a cluster writes regularly to show that it is running. */
   async lastHeartbeat(generation: string): Promise<ClusterHeartbeat | undefined> {
     for (const key of await this.heartbeatKeys(generation)) {
-      const body = await undefinedIfLost(this.#readBody(key));
+      const body = await undefinedIfObjectLost(this.#readBody(key));
       if (body !== undefined) return ClusterHeartbeatCodec.decode(body);
     }
     return undefined;
   }
 
   #markTopic(folder: string, topicId: string): Promise<void> {
-    const key = folder + topicKey(topicId);
+    const key = folder + topicIdInObjectKey(topicId);
     return this.#objects.putIfAbsent({ key, parts: [utf8Encode(`${topicId}\n`)] });
   }
 
   async #topicMarks(folder: string): Promise<TopicFlagLookup> {
     const marked = new Set(await this.#objects.names(folder));
-    return (topicId) => marked.size > 0 && marked.has(topicKey(topicId));
+    return (topicId) => marked.size > 0 && marked.has(topicIdInObjectKey(topicId));
   }
 
-  #publication(head: RestorePointHead): NewObject {
-    const key = pointsFolder(head.point.generation) + head.point.id;
+  #publication(head: RestorePointHead): UnstoredArchiveObject {
+    const key = restorePointsFolder(head.point.generation) + head.point.id;
     return {
       key,
       parts: this.#prefixed(
         PointHeadCodec.encode(head),
-        isCompletePoint(head) ? FORMAT : PARTIAL_FORMAT,
+        isCompleteRestorePoint(head) ? FORMAT : PARTIAL_FORMAT,
       ),
     };
   }

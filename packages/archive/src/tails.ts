@@ -14,29 +14,29 @@ import type {
   PartitionBackup,
   TailBlock,
 } from '@relevo/rpc/gen/cluster/archive-objects';
-import { originalKey, redactedFolder } from './keys.ts';
-import { ObjectBuilder } from './archive-objects.ts';
+import { originalKey, redactedObjectsFolder } from './keys.ts';
+import { ArchiveObjectBuilder } from './archive-objects.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
-import { BLOCK_BYTES, addBlock } from './range-writer.ts';
+import { ARCHIVE_BLOCK_BYTES, addBatchBlockToObject } from './range-writer.ts';
 import type { BatchBlock } from './range-writer.ts';
 
 const SUFFIX_BYTES = 8;
 
 export interface BackupTailWriterDeps extends Pick<ArchiveObjects, 'crc32c'> {
   readonly newKey: () => string;
-  readonly put: (object: ObjectBuilder) => Promise<void>;
+  readonly put: (object: ArchiveObjectBuilder) => Promise<void>;
 }
 
 export class BackupTailWriter {
   readonly #bytesMax: number;
   readonly #deps: BackupTailWriterDeps;
-  #object: ObjectBuilder;
+  #object: ArchiveObjectBuilder;
   #blocks: TailBlock[] = [];
 
   constructor(bytesMax: number, deps: BackupTailWriterDeps) {
     this.#bytesMax = bytesMax;
     this.#deps = deps;
-    this.#object = new ObjectBuilder(deps.newKey(), deps.crc32c);
+    this.#object = new ArchiveObjectBuilder(deps.newKey(), deps.crc32c);
   }
 
   /**
@@ -45,7 +45,7 @@ export class BackupTailWriter {
    */
   async add(topicId: string, block: BatchBlock): Promise<ManifestEntry> {
     this.#blocks.push({ topicId, position: this.#object.length, length: block.batches.length });
-    const entry = addBlock(this.#object, { ...block, aborted: [] }, 0);
+    const entry = addBatchBlockToObject(this.#object, { ...block, aborted: [] }, 0);
     if (this.#object.length >= this.#bytesMax) await this.#flush();
     return entry;
   }
@@ -61,7 +61,7 @@ export class BackupTailWriter {
     const object = this.#object;
     const { length, crc } = object.add(TailDirectoryCodec.encode({ blocks: this.#blocks }));
     object.add(new ByteWriter(SUFFIX_BYTES).int32(length).uint32(crc).finish());
-    this.#object = new ObjectBuilder(newKey(), crc32c);
+    this.#object = new ArchiveObjectBuilder(newKey(), crc32c);
     this.#blocks = [];
     return put(object);
   }
@@ -72,12 +72,12 @@ export class BackupTailWriter {
  * blocks at the end are instead uploaded again together with the new records, so that they do not
  * pile up. After n restore points, about log n small blocks remain.
  */
-export function reusedBlocks(
+export function reusedBackupBlocks(
   earlier: readonly ManifestEntry[],
   endOffset: number,
 ): ManifestEntry[] {
   const stays = (block: ManifestEntry): boolean =>
-    block.bytes >= BLOCK_BYTES / 4 ||
+    block.bytes >= ARCHIVE_BLOCK_BYTES / 4 ||
     block.endOffset - block.startOffset > 2 * (endOffset - block.endOffset);
   return earlier.slice(0, earlier.findLastIndex(stays) + 1);
 }
@@ -90,14 +90,14 @@ export function reusedBlocks(
  * The result is stored under a new key with the version number `round`, and the original is
  * deleted. `erasesInPlace` keeps the old key instead, for Relevo releases that look only there.
  */
-export async function eraseBlocks(
+export async function zeroErasedTopicBlocks(
   objects: ArchiveObjects,
   key: string,
   { round, erasesInPlace }: { readonly round: number; readonly erasesInPlace: boolean },
   isErased: (block: TailBlock) => boolean,
   inUse: ReadonlyMap<number, number> | undefined,
 ): Promise<void> {
-  const folder = redactedFolder(originalKey(key));
+  const folder = redactedObjectsFolder(originalKey(key));
   // The key of a rewritten object ends in a version number. Replace it only with a higher version,
   // or two controllers could each delete the version that the other has written, leaving none.
   if (key.startsWith(folder) && Number(key.slice(folder.length)) >= round) return;

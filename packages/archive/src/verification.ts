@@ -13,12 +13,12 @@ import { backupBlocks, partitionBackupsOf } from './backups.ts';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead } from './restore-point-catalog.ts';
 import { totalEntryBytes } from './manifest.ts';
-import { inParallel, isMissingOrDamaged } from './archive-objects.ts';
+import { inParallel, isObjectMissingOrDamaged } from './archive-objects.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
 
 const STEP_BLOCKS = 256;
 
-export interface VerificationStepResult {
+export interface BackupVerificationStepResult {
   /**
    * Where the next verification step begins, as `PARTITION:OFFSET`. Empty if the verification is
    * complete.
@@ -40,7 +40,7 @@ export async function verifyRestorePointStep(
   head: RestorePointHead,
   cursor: string,
   checkMetadata: () => Promise<unknown>,
-): Promise<VerificationStepResult> {
+): Promise<BackupVerificationStepResult> {
   if (!/^(\d+:\d+)?$/.test(cursor))
     throw new ApiError('INVALID_REQUEST', 'the cursor is not one that a broker has returned');
   const [first = 0, offset = 0] = cursor.split(':').map(Number);
@@ -98,7 +98,7 @@ class VerificationStep {
     try {
       return await read();
     } catch (error) {
-      if (!isMissingOrDamaged(error)) throw error;
+      if (!isObjectMissingOrDamaged(error)) throw error;
       if (place) this.damaged.push({ ...place(), problem: error.message, isLost: false });
       this.problems.add(`${name}: ${error.message}`);
       return undefined;

@@ -3,8 +3,8 @@ import { StoreError } from '@relevo/base/object-store';
 import type { Ports } from '@relevo/base/ports';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
-import { BLOCK_LEVEL, extentOf, entriesInRange } from './manifest.ts';
-import { isMissingOrDamaged } from './archive-objects.ts';
+import { MANIFEST_BLOCK_LEVEL, extentOf, manifestEntriesInRange } from './manifest.ts';
+import { isObjectMissingOrDamaged } from './archive-objects.ts';
 import type { ArchiveObjects } from './archive-objects.ts';
 
 const BLOCKS_AT_ONCE = 4;
@@ -23,7 +23,7 @@ export interface OffsetSpan {
 }
 
 /** The result of downloading and verifying one offset range of a partition. */
-export interface VerifiedSpan extends OffsetSpan {
+export interface VerifiedUploadSpan extends OffsetSpan {
   readonly bytes: number;
   /** The error message from reading this offset range, or '' if the range is intact. */
   readonly problem: string;
@@ -34,18 +34,18 @@ export async function* verifyUploadedRange(
   deps: VerifyUploadDeps,
   manifest: Extent | undefined,
   { startOffset, endOffset }: OffsetSpan,
-): AsyncGenerator<VerifiedSpan> {
+): AsyncGenerator<VerifiedUploadSpan> {
   if (manifest === undefined || startOffset >= endOffset) return;
   const page = await readWithRetries(() => deps.objects.decode(manifest, ManifestCodec));
   if (page instanceof StoreError) {
     yield { startOffset, endOffset, bytes: 0, problem: page.message };
     return;
   }
-  const entries = entriesInRange(page.entries, startOffset, endOffset).map((entry) => ({
+  const entries = manifestEntriesInRange(page.entries, startOffset, endOffset).map((entry) => ({
     ...entry,
     startOffset: Math.max(startOffset, entry.startOffset),
   }));
-  if (entries[0]?.height !== BLOCK_LEVEL) {
+  if (entries[0]?.height !== MANIFEST_BLOCK_LEVEL) {
     if (entries.some(({ extent }) => extent?.key !== manifest.key)) await deps.onIndex?.(manifest);
     for (const entry of entries) yield* verifyUploadedRange(deps, entry.extent, entry);
     return;
@@ -54,24 +54,24 @@ export async function* verifyUploadedRange(
     yield* await Promise.all(
       entries.splice(0, BLOCKS_AT_ONCE).map(async (block) => ({
         ...block,
-        problem: await checkExtent(deps, extentOf(block)),
+        problem: await verifyObjectExtent(deps, extentOf(block)),
       })),
     );
   }
 }
 
-export async function firstDamage(
+export async function firstUploadDamage(
   deps: VerifyUploadDeps,
   manifest: Extent | undefined,
   span: OffsetSpan,
-): Promise<VerifiedSpan | undefined> {
+): Promise<VerifiedUploadSpan | undefined> {
   for await (const checked of verifyUploadedRange(deps, manifest, span))
     if (checked.problem) return checked;
   return undefined;
 }
 
 /** Downloads a byte range of an object. Returns '' if it is intact, and otherwise the error message. */
-export async function checkExtent(
+export async function verifyObjectExtent(
   { objects, memory }: VerifyUploadDeps,
   extent: Extent,
 ): Promise<string> {
@@ -91,7 +91,7 @@ async function readWithRetries<Result>(read: () => Promise<Result>): Promise<Res
       return await read();
     } catch (error) {
       if (error instanceof StoreError && tries < TRIES) continue;
-      if (isMissingOrDamaged(error)) return error;
+      if (isObjectMissingOrDamaged(error)) return error;
       throw error;
     }
   }

@@ -2,10 +2,10 @@ import type { ObjectStore } from '@relevo/base/object-store';
 import { ManifestPageCodec, manifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import { expect, test } from 'vitest';
-import { untilLoaded } from '../src/loading.ts';
+import { untilLoadedFromObjectStore } from '../src/loading.ts';
 import { ExtentCache } from '../src/extent-cache.ts';
 import { addRangeToManifest } from '../src/manifest.ts';
-import { ObjectBuilder, ArchiveObjects } from '../src/archive-objects.ts';
+import { ArchiveObjectBuilder, ArchiveObjects } from '../src/archive-objects.ts';
 import { ReachableObjects } from '../src/reachable-objects.ts';
 import { RemoteLogs } from '../src/remote-logs.ts';
 
@@ -43,7 +43,7 @@ test('a tree of three heights finds, counts and keeps what a list does', async (
   let entries: ManifestEntry[] = [];
   let manifest: Extent | undefined;
   for (let at = 0; at < 4200; at++) {
-    const object = new ObjectBuilder(`g/r/x-0-${at.toString(16).padStart(12, '0')}`, crc32c);
+    const object = new ArchiveObjectBuilder(`g/r/x-0-${at.toString(16).padStart(12, '0')}`, crc32c);
     const offsets = { startOffset: 10 * at, endOffset: 10 * at + 10 };
     const block = manifestEntry({ ...offsets, bytes: 7, extent: object.add(Buffer.from(`${at}`)) });
     entries = addRangeToManifest(entries, [block], object);
@@ -63,7 +63,7 @@ test('a tree of three heights finds, counts and keeps what a list does', async (
     await reachable.addPointer(log);
     expect(keys.filter((key) => reachable.has(key))).toEqual(keys.slice(first));
     for (const key of keys.slice(0, first)) stored.delete(key);
-    const { batches } = await untilLoaded(() => remote.block(log, startOffset));
+    const { batches } = await untilLoadedFromObjectStore(() => remote.block(log, startOffset));
     expect([String(batches), await remote.sizeOf(log)]).toEqual([`${first}`, 7 * (4200 - first)]);
   }
 });
@@ -107,7 +107,7 @@ async function costAt(terabytes: number) {
     await remote.ranges(log).next();
   });
   const lookup = await cold(async (remote) => {
-    expect(await untilLoaded(() => remote.block(log, ranges))).toMatchObject({
+    expect(await untilLoadedFromObjectStore(() => remote.block(log, ranges))).toMatchObject({
       startOffset: ranges,
     });
   });

@@ -2,13 +2,13 @@ import { RestorePointCatalog } from '#compiled/restore-point-catalog';
 import { ArchiveObjects } from '#compiled/archive-objects';
 import { restorePoint } from '@relevo/rpc/gen/client/backups';
 import { pointHead } from '@relevo/rpc/gen/cluster/archive-objects';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test('garbage collection does not go on without a pin that has just replaced another', async () => {
   const world = new World({ seed: 1 });
-  const store = new SimulatedStore(world);
+  const store = new SimulatedObjectStore(world);
   await world.run(async () => {
     const ports = await world.boot('x');
     const catalog = new RestorePointCatalog(

@@ -1,7 +1,7 @@
 import type { MessageStream } from './ports.ts';
 
 /** Detects that a large message is still arriving, so that a slow network is not mistaken for a dead peer. */
-export class ArrivalWatch {
+export class MessageArrivalWatch {
   #missingBytes = 0;
 
   /** Whether a message is partly received, and more of its bytes have arrived since the last call. */

@@ -4,7 +4,7 @@
  * the connection open until that session or lock would time out.
  */
 import { RpcError } from './ports.ts';
-import type { CallHold } from './ports.ts';
+import type { RpcKeepaliveHold } from './ports.ts';
 
 interface Call {
   readonly finished: boolean;
@@ -16,10 +16,10 @@ export class ConnectionHolds {
   #isSilent = false;
 
   /**
-   * Creates the `CallHold` with which an RPC handler keeps its connection open while the client
+   * Creates the `RpcKeepaliveHold` with which an RPC handler keeps its connection open while the client
    * answers no pings. `find` looks up the handler's call.
    */
-  of(find: () => Call | undefined): CallHold {
+  of(find: () => Call | undefined): RpcKeepaliveHold {
     return {
       allowSilence: (ms) => {
         const call = find();

@@ -1,7 +1,7 @@
 /** Decides whether a partition has enough in-sync replicas, for example to accept writes with acks=all. */
 import type { BrokerId } from './ids.ts';
 
-export interface RackRule {
+export interface MinInSyncRacksRule {
   /** The topic's `min.insync.racks`. It is not lowered for a partition whose replicas span fewer racks. */
   readonly minRacks: number;
   readonly brokers: ReadonlyMap<BrokerId, { readonly rack: string }>;
@@ -11,25 +11,25 @@ export interface RackRule {
 export const isEnoughInSync = (
   ids: readonly BrokerId[],
   minIsr: number,
-  racks: RackRule | undefined,
-): boolean => ids.length >= minIsr && (racks === undefined || spansRacks(ids, racks));
+  racks: MinInSyncRacksRule | undefined,
+): boolean => ids.length >= minIsr && (racks === undefined || spansMinInSyncRacks(ids, racks));
 
-export const spansRacks = (ids: readonly BrokerId[], rule: RackRule): boolean =>
+export const spansMinInSyncRacks = (ids: readonly BrokerId[], rule: MinInSyncRacksRule): boolean =>
   rule.minRacks === 1 || distinctRacksOf(ids, rule).length >= rule.minRacks;
 
 /** Whether the new replica set `after` spans `min.insync.racks` racks, or at least as many as the old set. */
 export const keepsMinRacks = (
   before: readonly BrokerId[],
   after: readonly BrokerId[],
-  rule: RackRule,
+  rule: MinInSyncRacksRule,
 ): boolean =>
-  spansRacks(after, rule) ||
+  spansMinInSyncRacks(after, rule) ||
   distinctRacksOf(after, rule).length >= distinctRacksOf(before, rule).length;
 
 /** Returns the distinct racks of these brokers. One without a rack adds none, because it may be in any of them. */
 export function distinctRacksOf(
   ids: Iterable<BrokerId>,
-  { brokers }: Pick<RackRule, 'brokers'>,
+  { brokers }: Pick<MinInSyncRacksRule, 'brokers'>,
 ): string[] {
   const racks: string[] = [];
   for (const id of ids) {
@@ -40,7 +40,7 @@ export function distinctRacksOf(
 }
 
 /** Returns error text such as `1 rack (broker 1 in a, broker 2 in a), but min.insync.racks is 2`. */
-export function describeRackShortage(ids: readonly BrokerId[], rule: RackRule): string {
+export function describeRackShortage(ids: readonly BrokerId[], rule: MinInSyncRacksRule): string {
   const { length } = distinctRacksOf(ids, rule);
   const places = ids.map((id) => {
     const [rack] = distinctRacksOf([id], rule);

@@ -50,12 +50,12 @@ export const brokerRunId = (directoryId: string, incarnation: string): string =>
  */
 export function laterBrokerRunId(seen: string, told: string): string {
   const [directoryId = '', incarnation = ''] = told.split('/');
-  const seenNumber = incarnationNumber(incarnationAmong(seen, directoryId)) ?? 0;
+  const seenNumber = incarnationNumber(incarnationOfDirectory(seen, directoryId)) ?? 0;
   return (incarnationNumber(incarnation) ?? 0) > seenNumber ? told : seen;
 }
 
 /** Returns the INCARNATION for `directoryId` from space-separated `DIRECTORY_ID/INCARNATION` pairs, or ''. */
-export function incarnationAmong(starts: string, directoryId: string): string {
+export function incarnationOfDirectory(starts: string, directoryId: string): string {
   const start = starts.split(' ').find((one) => one.startsWith(`${directoryId}/`));
   return start?.slice(directoryId.length + 1) ?? '';
 }

@@ -14,10 +14,10 @@ export const LEGACY_BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
 export const LEGACY_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** The size limit for strings that clients store. Older Kafka protocol versions encode their length in an int16. */
-export const TEXT_BYTES_MAX = 32_767;
+export const STORED_STRING_BYTES_MAX = 32_767;
 
 /** The size limit for one batch of a coordinator's state records. It has room for the largest group's state. */
-export const DECISION_BYTES_MAX: number = 2 * 1024 * 1024;
+export const COORDINATOR_BATCH_BYTES_MAX: number = 2 * 1024 * 1024;
 
 /** The most write receipts that one `Admin.VerifyReceipts` request may ask to verify. */
 export const RECEIPTS_PER_REQUEST_MAX = 1_000;
@@ -26,4 +26,4 @@ export const RECEIPTS_PER_REQUEST_MAX = 1_000;
 export const TESTED_REPLICAS_PER_BROKER = 100_000;
 
 /** How many topics of one request are created or deleted with one call to the controller. */
-export const CHANGES_PER_BATCH_MAX = 100;
+export const TOPIC_CHANGES_PER_BATCH_MAX = 100;

@@ -5,17 +5,17 @@
  * wrong. `DAMAGED`: the object is truncated or corrupt. `UNAVAILABLE`: any other failure, such as a
  * timeout, after which a write or deletion may still take effect.
  */
-export type StoreErrorCode = 'NOT_FOUND' | 'REFUSED' | 'UNAVAILABLE' | 'DAMAGED';
+export type ObjectStoreErrorCode = 'NOT_FOUND' | 'REFUSED' | 'UNAVAILABLE' | 'DAMAGED';
 
 /** A failed object store operation. Its message names the store and the key, but never a credential. */
 export class StoreError extends Error {
   override readonly name = 'StoreError';
-  readonly code: StoreErrorCode;
+  readonly code: ObjectStoreErrorCode;
   /** Whether the operation was refused because the bucket's object lock forbids replacing or deleting. */
   readonly isLocked: boolean;
 
   constructor(
-    code: StoreErrorCode,
+    code: ObjectStoreErrorCode,
     message: string,
     options?: ErrorOptions & { readonly isLocked?: boolean },
   ) {

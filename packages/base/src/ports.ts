@@ -151,7 +151,7 @@ export interface DirectoryEntry {
   readonly directory: boolean;
 }
 
-export type ReplaceOffLoop = (
+export type ReplaceFileOffEventLoop = (
   paths: { readonly from: string; readonly to: string },
   bytes: Uint8Array,
   isCurrent: () => boolean,
@@ -181,7 +181,7 @@ export interface Disk {
    * renames it to `to`, and syncs the directory. To cancel the replacement, make the callback
    * `isCurrent` return false, and remove `from`.
    */
-  readonly replaceOffLoop?: ReplaceOffLoop | undefined;
+  readonly replaceOffLoop?: ReplaceFileOffEventLoop | undefined;
   /** Removes a file. No error if it does not exist. */
   remove(path: string): void;
   /** Removes a directory and its contents. No error if it does not exist. */
@@ -214,19 +214,19 @@ export interface Codec<Message> {
   decode(bytes: Uint8Array): Message;
 }
 
-export type MethodKind = 'unary' | 'serverStream' | 'bidi';
+export type RpcMethodKind = 'unary' | 'serverStream' | 'bidi';
 
 /**
  * Who may call a method. `client`: anybody who reaches the listener. `cluster`: only nodes of the
  * cluster; it is served on the cluster's listeners only, and callers must authenticate.
  */
-export type Audience = 'client' | 'cluster';
+export type RpcAudience = 'client' | 'cluster';
 
-export interface Method<Request, Response, Kind extends MethodKind = MethodKind> {
+export interface Method<Request, Response, Kind extends RpcMethodKind = RpcMethodKind> {
   /** The method's gRPC path, such as `/relevo.v1.Metadata/GetMetadata`. */
   readonly path: string;
   readonly kind: Kind;
-  readonly audience: Audience;
+  readonly audience: RpcAudience;
   readonly request: Codec<Request>;
   readonly response: Codec<Response>;
 }
@@ -254,7 +254,7 @@ export class RpcError extends Error {
 }
 
 /** Limits the send queue of a stream by a memory budget that several streams share. */
-export interface QueueLimit {
+export interface SendQueueLimit {
   /** The number of queued bytes above which a stream's `send` returns false, to signal back-pressure. */
   bytesMax(): number;
   /**
@@ -277,7 +277,7 @@ export interface MessageStream<Out> {
   /** The bytes still missing from a partly received message. Only clients on a real network have this method. */
   missingBytes?(): number;
   /** Puts the send queue under a shared memory limit. Only servers on a real network have this method. */
-  limitQueue?(limit: QueueLimit): void;
+  limitQueue?(limit: SendQueueLimit): void;
   /** No more messages will be sent. On the server it ends the call with OK. */
   end(): void;
   /**
@@ -365,7 +365,7 @@ export interface Origin {
 }
 
 /** Lets a handler keep its stream open while the client answers no pings, as the client may only be busy. */
-export interface CallHold {
+export interface RpcKeepaliveHold {
   /** Keeps the stream open even if the client answers no pings for `ms`. Further calls can only raise that time. */
   readonly allowSilence: (ms: number) => void;
   /** Whether the caller has missed a ping, and has not answered since. */
@@ -396,7 +396,7 @@ export interface CallContext {
   readonly onProved?: () => void;
   /** Whether the caller has given up, or its connection has broken. */
   readonly isCancelled?: () => boolean;
-  readonly hold?: CallHold;
+  readonly hold?: RpcKeepaliveHold;
   /** When the server read the call's headers, on the monotonic clock. Set only for client-facing methods. */
   readonly arrivedMs?: number;
 }
@@ -444,14 +444,14 @@ export type Route = {
     }
 );
 
-type HandlerOf<Kind extends MethodKind, Request, Response> = Kind extends 'unary'
+type HandlerOf<Kind extends RpcMethodKind, Request, Response> = Kind extends 'unary'
   ? UnaryHandler<Request, Response>
   : Kind extends 'serverStream'
     ? ServerStreamHandler<Request, Response>
     : BidiHandler<Request, Response>;
 
 /** Pairs a method with a handler of the same types. */
-export function route<Request, Response, Kind extends MethodKind>(
+export function route<Request, Response, Kind extends RpcMethodKind>(
   method: Method<Request, Response, Kind>,
   handler: HandlerOf<Kind, NoInfer<Request>, NoInfer<Response>>,
 ): Route {
@@ -471,20 +471,20 @@ export interface Listener {
  * no answer before the timeout; or no attempt was possible, because the host name did not resolve
  * (the name server may be down) or this process has no file descriptor left.
  */
-export type ProbeResult = 'accepted' | 'refused' | 'silent' | 'unknown';
+export type ConnectionProbeResult = 'accepted' | 'refused' | 'silent' | 'unknown';
 
 /** Returns the id of the cluster that must serve the RPC method `path`, or undefined if any cluster may. */
-export type ExpectedCluster = (path: string) => string | undefined;
+export type ExpectedClusterIdLookup = (path: string) => string | undefined;
 
 export interface Transport {
   /** Returns a channel that connects on first use. A node outside the `expected` cluster counts as unreachable. */
-  dial(address: string, expected?: ExpectedCluster): Channel;
+  dial(address: string, expected?: ExpectedClusterIdLookup): Channel;
   /**
    * Serves `routes` on `address`, or rejects if the address is in use. Handlers get `name`
    * (default: empty) as `CallContext.listener`, to tell which listener a call came through.
    */
   listen(address: string, routes: readonly Route[], name?: string): Promise<Listener>;
-  probe(address: string, timeoutMs: number): Promise<ProbeResult>;
+  probe(address: string, timeoutMs: number): Promise<ConnectionProbeResult>;
 }
 
 // ------------------------------------------------------------------------------------------- Sockets
@@ -587,7 +587,7 @@ export interface Histogram {
 }
 
 /** One value of a metric. */
-export interface Measured {
+export interface MetricMeasurement {
   readonly value: number;
   readonly labels?: Readonly<Record<string, string>>;
 }
@@ -609,11 +609,11 @@ export interface Metrics {
   measure(
     name: string,
     help: string,
-    read: () => readonly Measured[],
+    read: () => readonly MetricMeasurement[],
     type?: 'gauge' | 'counter',
   ): void;
   /** The present values of a metric, as Prometheus would get them. */
-  read?(name: string): readonly Measured[];
+  read?(name: string): readonly MetricMeasurement[];
 }
 
 /** A pool of large, short-lived byte arrays. Reusing them saves garbage collection. */

@@ -9,7 +9,7 @@
  */
 
 /** Thrown for input with two readings, such as `1.500`. The message says how to write each unambiguously. */
-export class AmbiguityError extends Error {
+export class AmbiguousQuantityError extends Error {
   override readonly name = 'AmbiguityError';
 }
 
@@ -42,7 +42,7 @@ export function parseNumber(given: string, unit = ''): number | undefined {
     // Before exactly three digits, a dot could be a thousands separator. So the error suggests
     // writing the fraction with fewer or more digits: 1.5 for 1.500, or 1.2340 for 1.234.
     const fraction = rest?.endsWith('0') ? Number(`${whole}.${rest}`) : `${whole}.${rest}0`;
-    throw new AmbiguityError(
+    throw new AmbiguousQuantityError(
       `${text}${unit} is ambiguous: write ${whole}${rest}${unit} or ${fraction}${unit}`,
     );
   }
@@ -61,7 +61,7 @@ export function parseDuration(given: string): number | undefined {
   let sum = 0;
   for (const [, amount = '', unit = ''] of text.matchAll(/([\d.,_]+)\s*([a-z]+)/gi)) {
     if (unit === 'M' && !/[DH]/.test(text)) {
-      throw new AmbiguityError(
+      throw new AmbiguousQuantityError(
         `${amount}M is ambiguous: write ${amount}m for minutes, or days for months`,
       );
     }
@@ -78,7 +78,7 @@ function parseSize(given: string): number | undefined {
   if (amount === undefined || (prefix === '' && bytes === undefined)) return undefined;
   if (binary === '' && bytes === undefined) {
     const start = `${amount}${prefix.toUpperCase()}`;
-    throw new AmbiguityError(
+    throw new AmbiguousQuantityError(
       `${amount}${prefix} is ambiguous: write ${start}B for powers of 1000, or ${start}iB for powers of 1024`,
     );
   }
@@ -103,7 +103,7 @@ export function parseQuantity(text: string, unit: Unit): number | undefined {
 }
 
 /** Returns examples of valid input, for the error message about a value that cannot be parsed. */
-export const exampleInputsOf = (unit: Unit): string =>
+export const exampleQuantitiesOf = (unit: Unit): string =>
   unit === 'bytes'
     ? 'a size such as 64kB, 1GB or 1GiB'
     : 'a duration such as 90s, 1h30m, 7d or PT2H';

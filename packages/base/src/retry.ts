@@ -25,7 +25,7 @@ export const NODE_STREAM_RETRY: RetryPolicy = { initialMs: 20, maxMs: 500 };
 export const FAILOVER_RETRY: RetryPolicy = { initialMs: 10, maxMs: 250 };
 
 /** The backoff for the first contact between voters, which often start together and need a moment to listen. */
-export const INTRODUCTION_RETRY: RetryPolicy = { initialMs: 30, maxMs: 500 };
+export const VOTER_INTRODUCTION_RETRY: RetryPolicy = { initialMs: 30, maxMs: 500 };
 
 const FACTOR = 2;
 const JITTER = 0.2;

@@ -11,14 +11,11 @@ export const KAFKA_RESOURCE_TYPES = [
 ] as const;
 
 /** Kafka's ACL resource types, plus MQTT topic filters and schema registry subjects. */
-export const RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopic', 'subject'] = [
-  ...KAFKA_RESOURCE_TYPES,
-  'mqttTopic',
-  'subject',
-];
+export const ACL_RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopic', 'subject'] =
+  [...KAFKA_RESOURCE_TYPES, 'mqttTopic', 'subject'];
 
 /** Kafka's ACL operations; each one's wire code is its index + 2. Relevo does not enforce the last three. */
-export const ACTIONS = [
+export const ACL_ACTIONS = [
   'all',
   'read',
   'write',
@@ -35,11 +32,11 @@ export const ACTIONS = [
   'twoPhaseCommit',
 ] as const;
 
-export type ResourceType = (typeof RESOURCE_TYPES)[number];
-export type Action = (typeof ACTIONS)[number];
+export type ResourceType = (typeof ACL_RESOURCE_TYPES)[number];
+export type Action = (typeof ACL_ACTIONS)[number];
 
 /** The name of the cluster in rules, as Kafka's tools write it. */
-export const CLUSTER_NAME = 'kafka-cluster';
+export const ACL_CLUSTER_RESOURCE_NAME = 'kafka-cluster';
 /** The user name of callers that have not logged in. */
 export const ANONYMOUS_NAME = 'ANONYMOUS';
 
@@ -97,12 +94,15 @@ const IMPLIED: Partial<Record<Action, Action>> = {
 };
 
 /** Whether an ACL applies to the action. Allowing `read`, say, also allows `describe`; denying implies nothing. */
-export const coversAction = (rule: Pick<Acl, 'action' | 'deny'>, action: Action): boolean =>
+export const aclCoversAction = (rule: Pick<Acl, 'action' | 'deny'>, action: Action): boolean =>
   rule.action === action ||
   rule.action === 'all' ||
   (!rule.deny && IMPLIED[rule.action] === action);
 
-export const coversName = (rule: Pick<Acl, 'name' | 'prefixed'>, name: string): boolean =>
+export const aclCoversResourceName = (
+  rule: Pick<Acl, 'name' | 'prefixed'>,
+  name: string,
+): boolean =>
   rule.prefixed ? name.startsWith(rule.name) : rule.name === name || rule.name === '*';
 
 /** Returns a string that identifies a rule, for comparisons and map keys. */

@@ -9,11 +9,11 @@ export const SCRAM_MECHANISMS = ['SCRAM-SHA-256', 'SCRAM-SHA-512'] as const;
 export type ScramMechanism = (typeof SCRAM_MECHANISMS)[number];
 
 /** Kafka's limits for the number of SCRAM iterations. */
-export const ITERATIONS_MIN = 4096;
+export const SCRAM_ITERATIONS_MIN = 4096;
 export const ITERATIONS_MAX = 16_384;
 export const SALT_BYTES = 24;
 
-export const hashOf = (mechanism: ScramMechanism): HashName =>
+export const scramHashNameOf = (mechanism: ScramMechanism): HashName =>
   mechanism === 'SCRAM-SHA-256' ? 'sha256' : 'sha512';
 
 export interface ScramKeys {
@@ -28,7 +28,7 @@ export function scramKeys(
   mechanism: ScramMechanism,
   saltedPassword: Uint8Array,
 ): ScramKeys {
-  const name = hashOf(mechanism);
+  const name = scramHashNameOf(mechanism);
   const clientKey = hmac(name, saltedPassword, 'Client Key');
   return {
     clientKey,

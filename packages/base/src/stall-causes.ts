@@ -33,7 +33,7 @@ export const STALL_CAUSES = [
 export type StallCause = (typeof STALL_CAUSES)[number];
 
 /** Compares for a sort that puts the main problem first: by the order of `STALL_CAUSES`, then the oldest. */
-export const mainCauseFirst = (
+export const compareStallCauses = (
   a: { readonly cause: StallCause; readonly forMs?: number },
   b: { readonly cause: StallCause; readonly forMs?: number },
 ): number =>

@@ -12,7 +12,7 @@
 import { rateLimitedLogger } from './rate-limited-logger.ts';
 import type { Logger, Ports } from './ports.ts';
 
-export type StateKind =
+export type BudgetedStateKind =
   | 'producers'
   | 'transactional_ids'
   | 'groups'
@@ -32,10 +32,10 @@ export type StateKind =
   | 'quota_accounts';
 
 /** The estimated heap bytes of each kind of client-created state, such as groups or offsets. */
-export type StateSizes = Readonly<Partial<Record<StateKind, number>>>;
+export type StateHeapBytesByKind = Readonly<Partial<Record<BudgetedStateKind, number>>>;
 
 /** Reports a component's current memory use for each kind of state. An omitted kind counts as 0 bytes. */
-export type ReportSizes = (sizes: StateSizes) => void;
+export type ReportStateHeapBytes = (sizes: StateHeapBytesByKind) => void;
 
 interface KindFacts {
   /** What this kind of state is called in log and error messages. */
@@ -48,7 +48,7 @@ interface KindFacts {
   readonly isCache?: boolean;
 }
 
-export const STATE_KINDS: Readonly<Record<StateKind, KindFacts>> = {
+export const BUDGETED_STATE_KIND_FACTS: Readonly<Record<BudgetedStateKind, KindFacts>> = {
   producers: {
     noun: 'idempotent producers',
     share: 0.4,
@@ -132,11 +132,11 @@ const GROWTH_SHARE = 0.85;
 const SHARE_MIN = 0.02;
 
 /** Tracks the memory of each kind of client-created state against its budget. A broker has one instance. */
-export class StateBudgets {
+export class StateMemoryBudgets {
   readonly #roomBytes: number;
   readonly #logger: Logger | undefined;
-  readonly #used = new Map<StateKind, number>();
-  readonly #refusals = new Map<StateKind, number>();
+  readonly #used = new Map<BudgetedStateKind, number>();
+  readonly #refusals = new Map<BudgetedStateKind, number>();
   #totalBytes = 0;
 
   /** `heapBytes` is V8's heap limit for long-lived objects, above which the process runs out of memory. */
@@ -144,8 +144,8 @@ export class StateBudgets {
     this.#roomBytes = Math.max(heapBytes - OWN_BYTES, heapBytes / 4);
     if (deps === undefined) return;
     this.#logger = rateLimitedLogger(deps);
-    const byKind = (read: (kind: StateKind) => number) => () =>
-      KINDS.map((kind) => ({ labels: { kind }, value: read(kind) }));
+    const byKind = (read: (kind: BudgetedStateKind) => number) => () =>
+      BUDGETED_STATE_KINDS.map((kind) => ({ labels: { kind }, value: read(kind) }));
     deps.metrics.measure(
       'relevo_client_state_bytes',
       'Estimated memory of the state that clients have created',
@@ -165,16 +165,16 @@ export class StateBudgets {
   }
 
   /** Adds `bytes`, which may be negative, to the memory used by one kind of state, such as groups. */
-  add(kind: StateKind, bytes: number): void {
+  add(kind: BudgetedStateKind, bytes: number): void {
     this.#used.set(kind, this.usedBytes(kind) + bytes);
     this.#totalBytes += bytes;
   }
 
   /** Returns a function with which one component reports its memory use. Each report replaces the previous one. */
-  reporter(): ReportSizes {
-    let before: StateSizes = {};
+  reporter(): ReportStateHeapBytes {
+    let before: StateHeapBytesByKind = {};
     return (sizes) => {
-      for (const kind of KINDS) {
+      for (const kind of BUDGETED_STATE_KINDS) {
         const bytes = (sizes[kind] ?? 0) - (before[kind] ?? 0);
         if (bytes !== 0) this.add(kind, bytes);
       }
@@ -182,26 +182,28 @@ export class StateBudgets {
     };
   }
 
-  usedBytes(kind: StateKind): number {
+  usedBytes(kind: BudgetedStateKind): number {
     return this.#used.get(kind) ?? 0;
   }
 
-  limitBytes(kind: StateKind): number {
+  limitBytes(kind: BudgetedStateKind): number {
     const room = this.#roomBytes;
     const left = room * TOTAL_SHARE - (this.#totalBytes - this.usedBytes(kind));
-    return Math.floor(Math.max(room * SHARE_MIN, Math.min(room * STATE_KINDS[kind].share, left)));
+    return Math.floor(
+      Math.max(room * SHARE_MIN, Math.min(room * BUDGETED_STATE_KIND_FACTS[kind].share, left)),
+    );
   }
 
   /** Returns texts for error messages: the memory budget's name with its size, and what to do when it is full. */
-  describe(kind: StateKind): { readonly name: string; readonly advice: string } {
-    const { noun, advice } = STATE_KINDS[kind];
+  describe(kind: BudgetedStateKind): { readonly name: string; readonly advice: string } {
+    const { noun, advice } = BUDGETED_STATE_KIND_FACTS[kind];
     return {
       name: `memory budget for ${noun} (${(this.limitBytes(kind) / MIB).toFixed(1)} MiB)`,
       advice: `${advice}, or give the brokers a larger heap`,
     };
   }
 
-  hasRoom(kind: StateKind, bytes = 1): boolean {
+  hasRoom(kind: BudgetedStateKind, bytes = 1): boolean {
     return this.usedBytes(kind) + bytes <= this.limitBytes(kind);
   }
 
@@ -209,22 +211,23 @@ export class StateBudgets {
    * Returns undefined if `bytes` more fit into the memory budget of `kind`. Otherwise logs a
    * warning and returns an error message, which the caller should send with a retriable error code.
    */
-  whyNoRoom(kind: StateKind, bytes = 1): string | undefined {
+  whyNoRoom(kind: BudgetedStateKind, bytes = 1): string | undefined {
     if (this.hasRoom(kind, bytes)) return undefined;
     this.#refusals.set(kind, (this.#refusals.get(kind) ?? 0) + 1);
     const { name, advice } = this.describe(kind);
     const message = `the broker's ${name} is full, so new ones must wait; ${advice}`;
     // Also log the reason, because many Kafka responses have no field for an error message.
-    this.#logger?.warn(`refusing new ${STATE_KINDS[kind].noun}`, { why: message });
+    this.#logger?.warn(`refusing new ${BUDGETED_STATE_KIND_FACTS[kind].noun}`, { why: message });
     return message;
   }
 
   /** Returns an error message if the heap is so full that even existing groups or sessions must not grow. */
-  whyNoRoomToGrow(kind: StateKind): string | undefined {
+  whyNoRoomToGrow(kind: BudgetedStateKind): string | undefined {
     return this.#totalBytes < this.#roomBytes * GROWTH_SHARE ? undefined : this.whyNoRoom(kind);
   }
 }
 
-const isStateKind = (name: string): name is StateKind => name in STATE_KINDS;
+const isStateKind = (name: string): name is BudgetedStateKind => name in BUDGETED_STATE_KIND_FACTS;
 
-export const KINDS: readonly StateKind[] = Object.keys(STATE_KINDS).filter(isStateKind);
+export const BUDGETED_STATE_KINDS: readonly BudgetedStateKind[] =
+  Object.keys(BUDGETED_STATE_KIND_FACTS).filter(isStateKind);

@@ -39,14 +39,14 @@ export function encodingFromBom([first, second, third]: Uint8Array): Encoding | 
 /** Detects UTF-16 without a byte order mark. This works only if the first and last characters are ASCII. */
 export const detectUtf16WithoutBom = (bytes: Uint8Array): Encoding | undefined =>
   (['utf-16le', 'utf-16be'] as const).find((encoding) =>
-    /^[\t-~].*[\t-~]$/s.test(plainText(bytes, encoding) ?? ''),
+    /^[\t-~].*[\t-~]$/s.test(decodeIfPlainText(bytes, encoding) ?? ''),
   );
 
 /**
  * Decodes text. Returns undefined if the bytes are invalid, or contain control characters other
  * than tabs and line ends. With `stream`, they may end in the middle of a character.
  */
-export function plainText(
+export function decodeIfPlainText(
   bytes: Uint8Array,
   encoding: Encoding,
   { stream = false }: { readonly stream?: boolean } = {},

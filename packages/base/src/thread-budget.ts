@@ -12,7 +12,7 @@ import { FairQueue } from './fair-queue.ts';
 import { ANONYMOUS } from './principal.ts';
 import type { Clock, Timers } from './time-ports.ts';
 import { ThreadUsage, userName } from './thread-usage.ts';
-import type { ThreadClient, ThreadLoad } from './thread-usage.ts';
+import type { EventLoopClient, ThreadLoad } from './thread-usage.ts';
 
 /**
  * The minimum time for client requests per event-loop turn. Under load, they get as much time as
@@ -43,13 +43,13 @@ const LONG_STEP_MS = 50;
 const PAUSE_MAX_MS = 250;
 
 /** Stands in for the client when the broker works for itself, or for all clients at once. */
-export const NO_CLIENT: ThreadClient = { principal: ANONYMOUS, clientId: '' };
+export const NO_CLIENT: EventLoopClient = { principal: ANONYMOUS, clientId: '' };
 
 /** Work that `ThreadBudget.run` can interrupt: a generator that yields after each step. */
 export type InterruptibleWork<Result> = Generator<void, Result, void>;
 
 /** Says whether the next request of one connection may start now. See `ThreadBudget.requestGate`. */
-export type RequestGate = (client: ThreadClient, request: string) => boolean;
+export type RequestGate = (client: EventLoopClient, request: string) => boolean;
 
 export interface ThreadBudgetDeps {
   readonly clock: Clock;
@@ -60,7 +60,7 @@ export interface ThreadBudgetDeps {
 
 /** A request that waits for or uses event-loop time. A connection's consecutive requests of one type share one. */
 interface Task {
-  readonly client: ThreadClient;
+  readonly client: EventLoopClient;
   readonly request: string;
   /** Called when the waiting request may run. */
   readonly resume: () => void;
@@ -112,18 +112,18 @@ export class ThreadBudget {
   }
 
   /** Calls `start` when it is the client's turn, possibly within this call. */
-  start(client: ThreadClient, request: string, start: () => void): void {
+  start(client: EventLoopClient, request: string, start: () => void): void {
     if (this.#admit(client, request, start)) start();
   }
 
   /** Resolves when the client's request may run. The time of the code after the `await` is charged to the client. */
-  waitForTurn(client: ThreadClient, request: string): Promise<void> {
+  waitForTurn(client: EventLoopClient, request: string): Promise<void> {
     return new Promise((resolve) => this.start(client, request, resolve));
   }
 
   /** Runs the iterator `work` to its end, spread over as many event-loop turns as needed. */
   run<Result>(
-    client: ThreadClient,
+    client: EventLoopClient,
     request: string,
     work: Iterator<void, Result, void>,
   ): Promise<Result> {
@@ -150,12 +150,12 @@ export class ThreadBudget {
   }
 
   /** Runs one long synchronous function, once it is the client's turn to use the event loop. */
-  step<Result>(client: ThreadClient, request: string, work: () => Result): Promise<Result> {
+  step<Result>(client: EventLoopClient, request: string, work: () => Result): Promise<Result> {
     return this.run(client, request, { next: () => ({ done: true, value: work() }) });
   }
 
   /** Returns whether a request may start now. If not, it is queued, and `resume` is called when it may. */
-  #admit(client: ThreadClient, request: string, resume: () => void): boolean {
+  #admit(client: EventLoopClient, request: string, resume: () => void): boolean {
     const running = this.#running;
     if (this.#hasTime()) {
       if (running?.resume === resume && running.request === request) {
@@ -179,7 +179,7 @@ export class ThreadBudget {
     return this.#leftMs > (task === undefined ? 0 : this.#deps.clock.monotonicMs() - task.sinceMs);
   }
 
-  #enqueue(client: ThreadClient, request: string, resume: () => void): void {
+  #enqueue(client: EventLoopClient, request: string, resume: () => void): void {
     const task = { client, request, resume, sinceMs: this.#deps.clock.monotonicMs(), count: 1 };
     this.#queue.push([userName(client), request, client.clientId, client.host ?? ''], task);
     this.usage.waitBegan();

@@ -11,14 +11,14 @@ const TOP_ROWS = 20;
 const SEVERAL = '*';
 
 /** Identifies the client to which event-loop time is charged. */
-export interface ThreadClient {
+export interface EventLoopClient {
   readonly principal: Principal;
   readonly clientId: string;
   readonly host?: string;
 }
 
 /** The event-loop time used by one client's requests of one type. A field is `*` if several clients were merged. */
-export interface ClientLoad {
+export interface ClientEventLoopLoad {
   user: string;
   clientId: string;
   host: string;
@@ -39,14 +39,14 @@ export interface ThreadLoad {
   /** How many connections and RPCs are currently waiting for event-loop time. */
   readonly waiting: number;
   /** The clients and request types that have used the most thread time, highest first. */
-  readonly top: readonly Readonly<ClientLoad>[];
+  readonly top: readonly Readonly<ClientEventLoopLoad>[];
 }
 
-export const userName = ({ principal }: ThreadClient): string =>
+export const userName = ({ principal }: EventLoopClient): string =>
   principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
 
 class Period {
-  readonly rows = new Map<string, ClientLoad>();
+  readonly rows = new Map<string, ClientEventLoopLoad>();
   lengthMs = 0;
   backlogMs = 0;
   waits = 0;
@@ -66,7 +66,7 @@ export class ThreadUsage {
     this.#seenMs = clock.monotonicMs();
   }
 
-  spent(client: ThreadClient, request: string, busyMs: number, count: number): void {
+  spent(client: EventLoopClient, request: string, busyMs: number, count: number): void {
     const { rows } = this.#advance();
     const { clientId, host = '' } = client;
     const user = userName(client);
@@ -96,7 +96,7 @@ export class ThreadUsage {
   load(): ThreadLoad {
     const current = this.#advance();
     const previous = this.#previous;
-    const merged = new Map<string, ClientLoad>();
+    const merged = new Map<string, ClientEventLoopLoad>();
     for (const [key, row] of [...previous.rows, ...current.rows]) addRow(merged, key, { ...row });
     const rows = [...merged.values()].sort((one, other) => other.busyMs - one.busyMs);
     return {
@@ -128,7 +128,11 @@ export class ThreadUsage {
   }
 }
 
-function addRow(rows: Map<string, ClientLoad>, key: string, row: ClientLoad): void {
+function addRow(
+  rows: Map<string, ClientEventLoopLoad>,
+  key: string,
+  row: ClientEventLoopLoad,
+): void {
   const known = rows.get(key);
   if (known === undefined) return void rows.set(key, row);
   known.busyMs += row.busyMs;

@@ -6,7 +6,7 @@ import type {
   Listener,
   MessageStream,
   Method,
-  MethodKind,
+  RpcMethodKind,
   CallContext,
   Route,
   StreamEvents,
@@ -43,7 +43,7 @@ const text: Codec<string> = {
 export const detailOf = (code: number): Uint8Array =>
   Uint8Array.of(8, code, 0xfa, 1, 3, 0, 10, 255);
 
-const method = <Kind extends MethodKind>(kind: Kind): Method<string, string, Kind> => ({
+const method = <Kind extends RpcMethodKind>(kind: Kind): Method<string, string, Kind> => ({
   path: `/relevo.test.v1.Contract/${kind}`,
   kind,
   audience: 'client',

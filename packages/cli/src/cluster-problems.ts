@@ -2,7 +2,7 @@
 import type { DescribedCluster } from '@relevo/client';
 import {
   corruptReplicaLines,
-  degradedLines,
+  degradedBrokerLines,
   fullDiskLines,
   underMinIsrText,
   type NodeDescriptions,
@@ -33,7 +33,7 @@ export function clusterProblems(
     else if (fenced) problems.push(`broker ${id} is down or starting`);
     else if (controllerId < 0 && !nodes.has(id)) problems.push(`broker ${id} does not answer`);
   }
-  problems.push(...degradedLines(cluster));
+  problems.push(...degradedBrokerLines(cluster));
   // Skip this check if no controller is active: only that one knows when each voter last responded.
   for (const { id, silentForMs } of controllerId < 0 ? [] : voters) {
     if (id === controllerId) continue;

@@ -3,7 +3,7 @@ import { escapeControlCharacters } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import type { DescribedCluster } from '@relevo/client';
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { moveActivityLines, type MoveActivity } from './moves/activity.ts';
+import { moveActivityLines, type ReplicaMoveActivity } from './moves/activity.ts';
 import { formatTable } from './output.ts';
 import type { Style } from './style.ts';
 import { bytesText, durationText, plural } from './units.ts';
@@ -71,7 +71,7 @@ const brokerState = (
   return fenced ? style.red('fenced') : style.green('serving');
 };
 
-export const degradedLines = ({ brokers }: DescribedCluster): string[] =>
+export const degradedBrokerLines = ({ brokers }: DescribedCluster): string[] =>
   brokers
     .filter(({ degradation }) => degradation !== '')
     .map(({ id, degradation }) => `broker ${id} is degraded: ${degradation}`);
@@ -102,7 +102,7 @@ const heardOf = (silentForMs: number): string =>
   silentForMs < 0 ? 'never' : `${durationText(silentForMs)} ago`;
 
 /** Summary of the partitions' health, in one line. */
-export function partitionsLine(cluster: DescribedCluster): string {
+export function partitionHealthLine(cluster: DescribedCluster): string {
   const problems = (
     [
       ['without a leader', cluster.offline],
@@ -167,7 +167,7 @@ const upgradeLines = ({ features }: DescribedCluster): string[] =>
 export const clusterText = (
   cluster: DescribedCluster,
   nodes: NodeDescriptions,
-  activity: MoveActivity,
+  activity: ReplicaMoveActivity,
   style: Style,
 ): string =>
   [
@@ -183,9 +183,9 @@ export const clusterText = (
     '',
     quorumTable(cluster, style),
     '',
-    (cluster.controllerId < 0 ? 'last known: ' : '') + partitionsLine(cluster),
+    (cluster.controllerId < 0 ? 'last known: ' : '') + partitionHealthLine(cluster),
     ...moveActivityLines(activity),
-    ...degradedLines(cluster),
+    ...degradedBrokerLines(cluster),
     ...offlineLines(cluster),
     ...fullDiskLines(nodes),
     ...corruptReplicaLines(nodes),

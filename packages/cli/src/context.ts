@@ -22,15 +22,19 @@ import type { ConnectionSecurity } from '@relevo/client/internal';
 import { ApiError } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
-import { AmbiguityError } from '@relevo/base/quantities';
+import { AmbiguousQuantityError } from '@relevo/base/quantities';
 import { EncodingError } from '@relevo/base/text-files';
-import { isDestructive } from './destructive-commands.ts';
+import { isDestructiveCommand } from './destructive-commands.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
 import { Output, type StandardStreams } from './output.ts';
 import type { ConnectionFlags } from './printed-commands.ts';
 import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
-import { CONNECT_TIMEOUT_MS, credentialVariables, securityFrom } from './security/credentials.ts';
+import {
+  CONNECT_TIMEOUT_MS,
+  credentialsFromEnvironment,
+  connectionSecurityFrom,
+} from './security/credentials.ts';
 
 /** A command's access to its process: standard streams, environment, signals and exit code. Tests supply a fake. */
 export interface ProcessHost extends StandardStreams {
@@ -162,7 +166,7 @@ function contextOf(
     security: (addresses) => session.security(addresses),
     connect: async (signal) => {
       const relevo = await (waits ? session.waitForCluster(out) : session.connect(signal));
-      if (isDestructive(command)) {
+      if (isDestructiveCommand(command)) {
         const from = chosenAddress(host.env, session.given)?.name ?? 'the default';
         out.changedCluster = { id: relevo.clusterId, bootstrap: session.bootstrap, from };
       }
@@ -237,7 +241,9 @@ function connectionInUse(env: ProcessHost['env'], typed: ConnectionFlags): Conne
   if (address === undefined) return typed;
   const { value, profile } = address;
   // With --profile, the profile's login would win over the one in the variables.
-  const hasLogin = credentialVariables(env).some((source) => Object.values(source).some(Boolean));
+  const hasLogin = credentialsFromEnvironment(env).some((source) =>
+    Object.values(source).some(Boolean),
+  );
   const namesProfile = profile !== undefined && (typed['profile'] !== undefined || !hasLogin);
   return namesProfile ? { ...typed, profile } : { ...typed, bootstrap: value };
 }
@@ -261,7 +267,7 @@ class ClusterSession {
 
   security(addresses = this.bootstrap): Promise<ConnectionSecurity> {
     const mayAsk = this.#host.stdin.isTTY === true;
-    this.#security ??= securityFrom(this.#host, this.given, { addresses, mayAsk });
+    this.#security ??= connectionSecurityFrom(this.#host, this.given, { addresses, mayAsk });
     return this.#security;
   }
 
@@ -349,7 +355,7 @@ export function explainError(thrown: unknown): Explanation {
   if (thrown instanceof CommandError) {
     return { message: thrown.message, code: kindOf(thrown.exitCode), exitCode: thrown.exitCode };
   }
-  if (thrown instanceof AmbiguityError) return explainError(usageError(thrown.message));
+  if (thrown instanceof AmbiguousQuantityError) return explainError(usageError(thrown.message));
   if (thrown instanceof EncodingError) return explainError(new CommandError(thrown.message));
   if (thrown instanceof ApiError) {
     return { message: thrown.message, code: thrown.code, exitCode: EXIT.failed };
@@ -389,7 +395,7 @@ const isClientError = (thrown: unknown): thrown is Error & { readonly code: stri
   thrown instanceof Error && thrown.name === 'RelevoError' && 'code' in thrown;
 
 /** An option parser for integers from `min` to `max`. */
-export const integerBetween =
+export const integerOptionParser =
   (min: number, max: number) =>
   (text: string): number => {
     const value = Number(text);

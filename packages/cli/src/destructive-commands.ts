@@ -23,7 +23,7 @@ const DESTRUCTIVE: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Whether the parsed command is destructive, and more than a preview. */
-export function isDestructive(command: Command): boolean {
+export function isDestructiveCommand(command: Command): boolean {
   const [group = '', verb = ''] = commandPathOf(command).split('.');
   const { execute, dryRun } = command.opts<{ execute?: boolean; dryRun?: boolean }>();
   const needsExecute = command.options.some(({ long }) => long === '--execute');

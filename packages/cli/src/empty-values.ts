@@ -22,7 +22,7 @@ const MAY_BE_EMPTY: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Makes the parser of `command` throw a usage error for an empty value, before the command's action runs. */
-export function refuseEmptyValues(command: Command): void {
+export function refuseEmptyOptionValues(command: Command): void {
   const allowed = MAY_BE_EMPTY[`${command.parent?.name()} ${command.name()}`] ?? [];
   for (const option of command.options) {
     const flag = `--${option.name()}`;

@@ -10,7 +10,7 @@
 import { concatBytes, utf8Encode } from '@relevo/base/bytes';
 import {
   encodingFromBom,
-  plainText,
+  decodeIfPlainText,
   detectUtf16WithoutBom,
   type Encoding,
 } from '@relevo/base/text-files';
@@ -23,10 +23,10 @@ const MARK_BYTES = 3;
 /** The most bytes of an unfinished first line that are buffered to detect the encoding. */
 const HEAD_BYTES_MAX = 64 * 1024;
 
-export type ExpectedInput = 'text' | 'binary' | 'either';
+export type ExpectedInputContent = 'text' | 'binary' | 'either';
 
 export class InputLines {
-  readonly #expected: ExpectedInput;
+  readonly #expected: ExpectedInputContent;
   readonly #splitter = new LineSplitter();
   /** The start of the input, which is buffered until the encoding is known. */
   #head: Uint8Array | undefined = new Uint8Array(0);
@@ -36,7 +36,7 @@ export class InputLines {
   /** Lines end with CR alone, as in files of old Mac programs. */
   #isCrOnly = false;
 
-  constructor(expected: ExpectedInput) {
+  constructor(expected: ExpectedInputContent) {
     this.#expected = expected;
     if (expected === 'binary') this.#head = undefined;
   }
@@ -74,7 +74,7 @@ export class InputLines {
       this.#head = undefined;
       const encoding = this.#detectEncoding(line);
       this.#isText = encoding !== undefined;
-      const text = encoding && plainText(line, encoding, { stream: !isLast });
+      const text = encoding && decodeIfPlainText(line, encoding, { stream: !isLast });
       this.#isCrOnly = text !== undefined && text.includes('\r') && !text.includes('\n');
       if (encoding !== undefined && encoding !== 'utf-8') {
         this.#utf16 = new TextDecoder(encoding, { fatal: true });
@@ -100,7 +100,7 @@ export class InputLines {
     }
     // Binary data may start with a UTF-16 byte order mark by chance. So accept UTF-16 only if the
     // decoded line also contains an ASCII character, such as a line end.
-    const text = plainText(line, marked, { stream: line.length === HEAD_BYTES_MAX });
+    const text = decodeIfPlainText(line, marked, { stream: line.length === HEAD_BYTES_MAX });
     return text !== undefined && (marked === 'utf-8' || /[\t-~]/.test(text)) ? marked : undefined;
   }
 
@@ -113,14 +113,14 @@ export class InputLines {
   }
 }
 
-const isText = (line: Uint8Array): boolean => plainText(line, 'utf-8') !== undefined;
+const isText = (line: Uint8Array): boolean => decodeIfPlainText(line, 'utf-8') !== undefined;
 const endsWithCr = (line: Uint8Array): boolean => line.at(-1) === CR && isText(line);
 
 /** Returns the first line with its line end, or undefined if more bytes are needed. */
 function firstLine(
   head: Uint8Array,
   isLast: boolean,
-  expected: ExpectedInput,
+  expected: ExpectedInputContent,
 ): Uint8Array | undefined {
   const marked = encodingFromBom(head);
   const isLittleEndian =

@@ -13,16 +13,16 @@ import type Table from 'cli-table3';
 import { escapeControlCharacters, escapeControlCharactersDeep } from '@relevo/base/printable';
 import { CommandError, EXIT } from './exit-codes.ts';
 import {
-  commandLikeData,
-  jsonWithConnection,
-  withConnection,
+  stringsResemblingCommands,
+  addConnectionFlagsInJson,
+  addConnectionFlagsToCommands,
   type ConnectionFlags,
 } from './printed-commands.ts';
 import {
   NO_STYLE,
   escaped,
   sanitizeForTerminal,
-  styleOf,
+  terminalStyleOf,
   type Environment,
   type Style,
 } from './style.ts';
@@ -39,7 +39,7 @@ export interface StandardStreams {
 export type TableCell = string | number | boolean | null | undefined;
 
 /** The cluster that a destructive command changes. */
-export interface ChangedCluster {
+export interface DestructiveCommandTarget {
   readonly id: string;
   readonly bootstrap: readonly string[];
   /** Where the addresses are from: `--bootstrap`, `RELEVO_BOOTSTRAP`, `profile prod` or `the default`. */
@@ -58,7 +58,7 @@ export class Output {
   /** The arguments of the command line, which messages quote. */
   names: readonly string[] = [];
   /** Set for a destructive command once it has connected. Its results then name the cluster. */
-  changedCluster: ChangedCluster | undefined;
+  changedCluster: DestructiveCommandTarget | undefined;
   #hasNotedCluster = false;
   readonly #streams: StandardStreams;
   readonly #gone = new AbortController();
@@ -69,8 +69,8 @@ export class Output {
   constructor(streams: StandardStreams, json: boolean) {
     this.#streams = streams;
     this.json = json;
-    this.style = json ? NO_STYLE : styleOf(streams.stdout, streams.env ?? {});
-    this.noteStyle = json ? NO_STYLE : styleOf(streams.stderr, streams.env ?? {});
+    this.style = json ? NO_STYLE : terminalStyleOf(streams.stdout, streams.env ?? {});
+    this.noteStyle = json ? NO_STYLE : terminalStyleOf(streams.stderr, streams.env ?? {});
     streams.stdout.on('error', (error: NodeJS.ErrnoException) => {
       // EPIPE is not a failure: the reading process has exited early, as with `| head`.
       if (error.code !== 'EPIPE') this.#failure ??= error;
@@ -127,7 +127,7 @@ export class Output {
       ? JSON.stringify(this.#withCluster(value))
       : human(escapeControlCharactersDeep(value));
     const data = text.includes('relevo ')
-      ? escapeControlCharactersDeep(commandLikeData(value))
+      ? escapeControlCharactersDeep(stringsResemblingCommands(value))
       : [];
     if (text !== '') this.verbatimLine(this.withConnectionInCommands(text, data));
     this.noteCluster();
@@ -156,10 +156,11 @@ export class Output {
   /** Adds the connection to the commands in a text, which may be a line of JSON, but not to those in `data`. */
   withConnectionInCommands(text: string, data: readonly string[] = []): string {
     const isJson = this.json && /^(\{.*\}|\[.*\])$/s.test(text);
-    return (isJson ? jsonWithConnection : withConnection)(text, this.connection, [
-      ...this.names,
-      ...data,
-    ]);
+    return (isJson ? addConnectionFlagsInJson : addConnectionFlagsToCommands)(
+      text,
+      this.connection,
+      [...this.names, ...data],
+    );
   }
 
   /** Prints a line on stdout. */

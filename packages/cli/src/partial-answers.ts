@@ -5,7 +5,7 @@ import { CommandError } from './exit-codes.ts';
 import { plural } from './units.ts';
 
 /** Throws if there are gaps. Each gap says what is missing from an answer. */
-export function checkComplete(gaps: readonly string[]): void {
+export function checkNoAnswerMissing(gaps: readonly string[]): void {
   if (gaps.length > 0)
     throw new CommandError(`the answer is incomplete: ${gaps.join(', ')}; try again later`);
 }
@@ -15,17 +15,18 @@ export const emptyListText = (text: string, gaps: readonly string[]): string =>
   gaps.length === 0 ? text : '';
 
 /** The gaps of a list that several brokers contribute to. The id -1 stands for a part that no broker coordinates. */
-export const brokerGaps = (missingBrokers: readonly number[]): string[] =>
+export const missingBrokerAnswers = (missingBrokers: readonly number[]): string[] =>
   missingBrokers.map((id) =>
     id < 0 ? 'some names have no coordinator' : `broker ${id} did not answer`,
   );
 
 /** The gaps in the lag of queues and MQTT clients. */
-export const lagGaps = (partitions: readonly { readonly lag?: number | undefined }[]): string[] =>
-  leaderGaps(partitions.filter(({ lag }) => lag === undefined).length);
+export const missingLagAnswers = (
+  partitions: readonly { readonly lag?: number | undefined }[],
+): string[] => leaderGaps(partitions.filter(({ lag }) => lag === undefined).length);
 
 /** The gaps in the lag of consumer groups. A partition without a committed offset is no gap. */
-export const groupLagGaps = (groups: readonly (DescribedGroup | undefined)[]): string[] =>
+export const missingGroupLagAnswers = (groups: readonly (DescribedGroup | undefined)[]): string[] =>
   leaderGaps(totalLag(groups.flatMap((group) => group?.partitions ?? [])).unavailablePartitions);
 
 const leaderGaps = (partitions: number): string[] =>

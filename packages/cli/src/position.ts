@@ -3,14 +3,18 @@ import { ApiError } from '@relevo/base/errors';
 import { parseDuration } from '@relevo/base/quantities';
 import type { ResetPosition, StartPosition } from '@relevo/client';
 import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
-import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
+import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
 import type { Output } from './output.ts';
 import { isoTime, noteParsedTime } from './time.ts';
 
 /** Parses the value of `option`: `earliest`, `latest`, an offset, a time or an age. */
-export function parsePosition(text: string, nowMs: number, option = '--from'): StartPosition {
+export function parseLogPositionOption(
+  text: string,
+  nowMs: number,
+  option = '--from',
+): StartPosition {
   if (text === 'earliest' || text === 'latest') return text;
   if (/^\d+$/.test(text)) {
     const offset = Number(text);
@@ -46,7 +50,7 @@ export async function refuseTimeAsOffset(
 }
 
 /** Like `refuseTimeAsOffset`, for an option that also takes times. */
-export async function checkPosition(
+export async function checkLogPositionOption(
   option: string,
   position: ResetPosition,
   logEnds: () => Promise<readonly number[]>,
@@ -75,7 +79,7 @@ export function timestampOption(
 export function parseDeliverAt(text: string, startMs: number): (nowMs: number) => number {
   const delayMs = parseDuration(text);
   const atMs = parseTime(text) ?? NaN;
-  if ((delayMs ?? atMs - startMs) <= DELAY_MAX_MS)
+  if ((delayMs ?? atMs - startMs) <= JOB_DELAY_MAX_MS)
     return (nowMs) => (delayMs === undefined ? atMs : nowMs + delayMs);
   throw usageError(
     `--deliver-at ${text}: use a delay (15m) or a time (2026-11-21T08:00:00Z or @1795248000000), at most 30 days ahead`,

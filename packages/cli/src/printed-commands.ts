@@ -36,7 +36,7 @@ export const connectionArguments = ({ tls, ...connection }: ConnectionFlags): st
  *
  * @param data Names and other texts of users. They stay as they are, even if they look like a command.
  */
-export function withConnection(
+export function addConnectionFlagsToCommands(
   text: string,
   connection: ConnectionFlags,
   data: readonly string[] = [],
@@ -59,15 +59,15 @@ function covers(text: string, part: string, at: number): boolean {
   return start >= 0 && at < start + part.length;
 }
 
-/** Does what `withConnection` does, for the advice in a line of JSON. */
-export function jsonWithConnection(
+/** Does what `addConnectionFlagsToCommands` does, for the advice in a line of JSON. */
+export function addConnectionFlagsInJson(
   json: string,
   connection: ConnectionFlags,
   data: readonly string[] = [],
 ): string {
   if (!json.includes('relevo ')) return json;
   const complete = (value: unknown): unknown =>
-    typeof value === 'string' ? withConnection(value, connection, data) : value;
+    typeof value === 'string' ? addConnectionFlagsToCommands(value, connection, data) : value;
   return JSON.stringify(JSON.parse(json), (key, value: unknown) => {
     if (!ADVICE_KEY.test(key)) return value;
     return Array.isArray(value) ? value.map(complete) : complete(value);
@@ -75,10 +75,10 @@ export function jsonWithConnection(
 }
 
 /** The strings in a result that are no advice, but could be taken for a command. */
-export function commandLikeData(value: unknown, key = ''): string[] {
+export function stringsResemblingCommands(value: unknown, key = ''): string[] {
   if (typeof value === 'string')
     return value.includes('relevo ') && !ADVICE_KEY.test(key) ? [value] : [];
-  if (Array.isArray(value)) return value.flatMap((one) => commandLikeData(one, key));
+  if (Array.isArray(value)) return value.flatMap((one) => stringsResemblingCommands(one, key));
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return [];
-  return Object.entries(value).flatMap(([name, one]) => commandLikeData(one, name));
+  return Object.entries(value).flatMap(([name, one]) => stringsResemblingCommands(one, name));
 }

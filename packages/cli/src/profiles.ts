@@ -126,7 +126,7 @@ export function profileNamed(profiles: Profiles['profiles'], name: string): Prof
 }
 
 /** Returns the profile's TLS options and credentials, but only if all `addresses` are in its bootstrap list. */
-export function credentialsFor(
+export function profileCredentialsFor(
   env: Environment,
   profile: NamedProfile | undefined,
   addresses: readonly string[],
@@ -152,7 +152,7 @@ export function credentialsFor(
 
 const SECRETS = ['password', 'token'];
 
-export const withoutSecrets = (settings: Profile): Profile =>
+export const profileWithoutSecrets = (settings: Profile): Profile =>
   Object.fromEntries(
     Object.entries(settings).map(([name, value]) => [
       name,

@@ -2,15 +2,15 @@
  * The command tree. Each command has its own module, loaded only when it is used: `relevo broker` must not
  * load what only `relevo bench` needs.
  */
-import { AmbiguityError } from '@relevo/base/quantities';
+import { AmbiguousQuantityError } from '@relevo/base/quantities';
 import { VERSION } from '@relevo/base/version';
 import { Command, CommanderError } from 'commander';
 import { printError, type ProcessHost } from './context.ts';
-import { refuseEmptyValues } from './empty-values.ts';
+import { refuseEmptyOptionValues } from './empty-values.ts';
 import { CommandError, EXIT } from './exit-codes.ts';
 import { withKafkaOptionHint } from './foreign-options.ts';
 import { Output } from './output.ts';
-import { COLOUR_STYLE, hasColours, sanitizeForTerminal, styleOf } from './style.ts';
+import { COLOUR_STYLE, hasColours, sanitizeForTerminal, terminalStyleOf } from './style.ts';
 
 interface Entry {
   readonly summary: string;
@@ -147,7 +147,8 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
 export async function runProgram(argv: readonly string[], host: ProcessHost): Promise<void> {
   const out = new Output(host, asksForJson(argv));
   if (argv[0] === COMPLETE) {
-    const { printSuggestions } = await import('./commands/completion.ts');
+    const { printCompletionSuggestions: printSuggestions } =
+      await import('./commands/completion.ts');
     await printSuggestions(host, argv.slice(1), (name) => programWith(host, [name]));
     await out.settled().catch(() => undefined);
     return;
@@ -156,7 +157,7 @@ export async function runProgram(argv: readonly string[], host: ProcessHost): Pr
   try {
     await program.parseAsync(argv, { from: 'user' });
   } catch (thrown) {
-    if (thrown instanceof CommandError || thrown instanceof AmbiguityError) {
+    if (thrown instanceof CommandError || thrown instanceof AmbiguousQuantityError) {
       host.exitCode = printError(out, thrown);
       return;
     }
@@ -214,9 +215,9 @@ const asksForJson = (argv: readonly string[]): boolean =>
 
 /** Makes `command` and its subcommands print to the host, and throw instead of exiting the process. */
 function settle(command: Command, host: ProcessHost, json: boolean): void {
-  const noteStyle = styleOf(host.stderr, host.env);
+  const noteStyle = terminalStyleOf(host.stderr, host.env);
   command.exitOverride();
-  refuseEmptyValues(command);
+  refuseEmptyOptionValues(command);
   command.configureOutput({
     writeOut: (text) => host.stdout.write(text),
     writeErr: (text) => host.stderr.write(text),

@@ -6,7 +6,11 @@ import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { RecordPart } from '@relevo/schema/framing';
-import { WriterSchemas, withoutIdHeader, type Unframe } from '@relevo/schema/json-records';
+import {
+  WriterSchemas,
+  withoutSchemaIdHeader,
+  type SchemaPayloadSplitter,
+} from '@relevo/schema/json-records';
 import { PayloadError } from '@relevo/schema/schema';
 import type { CommandContext } from './context.ts';
 import { CommandError } from './exit-codes.ts';
@@ -16,12 +20,12 @@ import { plural } from './units.ts';
 const NOTES_MAX = 10;
 const RETRY_MS = 1_000;
 
-export interface DecodeOptions {
+export interface SchemaDecodeFlags {
   readonly decode?: boolean;
   readonly decodeKeys?: boolean;
 }
 
-export const withDecodeOptions = (command: Command): Command =>
+export const withSchemaDecodeOptions = (command: Command): Command =>
   command
     .option('--decode', 'show values with a schema id (Avro, Protobuf, JSON Schema) as JSON')
     .option('--decode-keys', 'the same for keys');
@@ -32,7 +36,7 @@ export class RecordDecoder {
   readonly #writers: WriterSchemas;
   #failures = 0;
 
-  constructor(context: CommandContext, { decode, decodeKeys }: DecodeOptions) {
+  constructor(context: CommandContext, { decode, decodeKeys }: SchemaDecodeFlags) {
     this.#context = context;
     if (decodeKeys === true) this.#parts.push('key');
     if (decode === true) this.#parts.push('value');
@@ -72,7 +76,11 @@ export class RecordDecoder {
       );
   }
 
-  #decoded<Shown extends ShownRecord>(record: Shown, part: RecordPart, unframe: Unframe): Shown {
+  #decoded<Shown extends ShownRecord>(
+    record: Shown,
+    part: RecordPart,
+    unframe: SchemaPayloadSplitter,
+  ): Shown {
     const { topic, partition, offset, timestamp, key, value, headers, schemaIds } = record;
     try {
       const found = unframe(record, part);
@@ -89,7 +97,7 @@ export class RecordDecoder {
         key,
         value,
         [part]: Buffer.from(json.replace(/[\r\n]/g, ' ')),
-        headers: withoutIdHeader(headers, part),
+        headers: withoutSchemaIdHeader(headers, part),
         schemaIds: { ...schemaIds, [part]: found?.id ?? null },
       };
     } catch (thrown) {

@@ -2,19 +2,23 @@
 import type { Command } from 'commander';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { RecordPart } from '@relevo/schema/framing';
-import { encoderOf, withoutIdHeader, type SchemaEncoder } from '@relevo/schema/json-records';
+import {
+  schemaEncoderFor,
+  withoutSchemaIdHeader,
+  type SchemaEncoder,
+} from '@relevo/schema/json-records';
 import { PayloadError } from '@relevo/schema/schema';
 import type { CommandContext } from './context.ts';
 import { CommandError } from './exit-codes.ts';
 
-export interface EncodeOptions {
+export interface SchemaEncodeFlags {
   readonly encode?: boolean;
   readonly encodeKeys?: boolean;
   readonly valueSchema?: string;
   readonly keySchema?: string;
 }
 
-export const withEncodeOptions = (command: Command): Command =>
+export const withSchemaEncodeOptions = (command: Command): Command =>
   command
     .option('--encode', 'values are JSON: write them with the latest schema of TOPIC-value')
     .option('--encode-keys', 'the same for keys, with TOPIC-key')
@@ -24,21 +28,24 @@ export const withEncodeOptions = (command: Command): Command =>
     )
     .option('--key-schema <schema>', 'the same for keys');
 
-export type Encoders = ReadonlyMap<RecordPart, SchemaEncoder>;
+export type RecordSchemaEncoders = ReadonlyMap<RecordPart, SchemaEncoder>;
 
 /** Loads the encoders that the options ask for. It connects to the cluster only if there are any. */
-export async function loadEncoders(
+export async function loadSchemaEncoders(
   { connect }: CommandContext,
   topic: string,
-  options: EncodeOptions,
-): Promise<Encoders> {
+  options: SchemaEncodeFlags,
+): Promise<RecordSchemaEncoders> {
   const encoders = new Map<RecordPart, SchemaEncoder>();
   for (const part of ['key', 'value'] as const) {
     const choice = options[`${part}Schema`];
     if (choice === undefined && options[part === 'key' ? 'encodeKeys' : 'encode'] !== true)
       continue;
     const { schemas } = (await connect()).admin;
-    encoders.set(part, await encoderOf((query) => schemas.get(query), topic, part, choice ?? ''));
+    encoders.set(
+      part,
+      await schemaEncoderFor((query) => schemas.get(query), topic, part, choice ?? ''),
+    );
   }
   return encoders;
 }
@@ -47,9 +54,9 @@ interface Line extends Partial<Record<RecordPart, Uint8Array | null>> {
   readonly headers: readonly (readonly [string, unknown])[];
 }
 
-export function encodeLine<Given extends Line>(
+export function encodeLineWithSchemas<Given extends Line>(
   given: Given,
-  encoders: Encoders,
+  encoders: RecordSchemaEncoders,
   lineNumber: number,
 ): Given {
   let record = given;
@@ -61,7 +68,7 @@ export function encodeLine<Given extends Line>(
         record = {
           ...record,
           [part]: encode(data),
-          headers: withoutIdHeader(record.headers, part),
+          headers: withoutSchemaIdHeader(record.headers, part),
         };
     } catch (thrown) {
       if (!(thrown instanceof PayloadError)) throw thrown;

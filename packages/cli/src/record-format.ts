@@ -12,7 +12,7 @@ import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { unescapeBytes } from './escapes.ts';
 import { usageError } from './exit-codes.ts';
-import { recordLine, type ShownHeader, type ShownRecord } from './record-json.ts';
+import { recordJsonLine, type ShownHeader, type ShownRecord } from './record-json.ts';
 import { isoTime } from './time.ts';
 
 type Field = (record: ShownRecord) => Uint8Array;
@@ -36,7 +36,7 @@ const FIELDS: Readonly<Record<string, Field>> = {
 };
 
 /** Compiles a format; `json` means one JSON object per line. */
-export function compileFormat(
+export function compileRecordFormat(
   text: string,
   { terminal = false }: { readonly terminal?: boolean } = {},
 ): RecordFormat {
@@ -45,7 +45,7 @@ export function compileFormat(
       ? (record) => utf8Encode(escapeControlCharacters(utf8Decode(field(record)), kept))
       : field;
   if (text === 'json') {
-    return shown((record) => utf8Encode(`${recordLine(record)}\n`), '\n');
+    return shown((record) => utf8Encode(`${recordJsonLine(record)}\n`), '\n');
   }
   const fields: Field[] = [];
   for (const part of text.split(/(%.?)/su).filter((piece) => piece !== '')) {

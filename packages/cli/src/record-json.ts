@@ -10,7 +10,7 @@
 import { isUtf8 } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { RawJson, jsonWithRaw } from '@relevo/http-api/json-text';
+import { RawJson, stringifyWithRawJson } from '@relevo/http-api/json-text';
 import { recordFromJson, type JsonRecord } from '@relevo/http-api/record-json';
 import type { RecordPart } from '@relevo/schema/framing';
 import { CommandError } from './exit-codes.ts';
@@ -29,10 +29,10 @@ export interface ShownRecord {
   readonly schemaIds?: Readonly<Partial<Record<RecordPart, number | null>>>;
 }
 
-export const recordLine = (record: ShownRecord): string =>
-  record.schemaIds ? jsonWithRaw(recordJson(record)) : JSON.stringify(recordJson(record));
+export const recordJsonLine = (record: ShownRecord): string =>
+  record.schemaIds ? stringifyWithRawJson(recordJson(record)) : JSON.stringify(recordJson(record));
 
-/** Converts a record for JSON output. Serialize the result with `jsonWithRaw`, as it may embed raw JSON text. */
+/** Converts a record for JSON output. Serialize the result with `stringifyWithRawJson`, as it may embed raw JSON text. */
 export function recordJson(record: ShownRecord): Readonly<Record<string, unknown>> {
   return {
     topic: record.topic,

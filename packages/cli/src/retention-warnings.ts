@@ -56,12 +56,12 @@ export async function applyWithRetentionWarnings<Result>(
     warnings.push(...(await warningsFor(valuesOf(defaults))));
   }
   for (const warning of warnings) context.out.note(`warning: ${warning}`);
-  if (before.length === 0) noteRetention(context.out, set);
+  if (before.length === 0) printParsedRetention(context.out, set);
   return result;
 }
 
 /** Prints on stderr how the first settings of a topic or queue were understood. Prints nothing with --json. */
-export function noteRetention(out: Output, settings: Settings): void {
+export function printParsedRetention(out: Output, settings: Settings): void {
   for (const [name, value] of out.json ? [] : Object.entries(settings)) {
     const text = retentionText(name, value);
     if (text !== undefined) out.note(text);

@@ -1,5 +1,5 @@
 /** Parsers of the repeatable options --config and --unset. */
-import { exampleInputsOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
+import { exampleQuantitiesOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
 import { usageError } from './exit-codes.ts';
 
 export type Settings = Readonly<Record<string, string>>;
@@ -17,7 +17,7 @@ export const settingParser =
 function kafkaValue(name: string, value: string): string {
   const parsed = parseSettingValue(name, value);
   if (parsed !== undefined) return parsed;
-  const examples = exampleInputsOf(unitOfSetting(name) ?? 'ms');
+  const examples = exampleQuantitiesOf(unitOfSetting(name) ?? 'ms');
   throw usageError(`--config ${name}=${value}: use a whole number, or ${examples}`);
 }
 

@@ -3,7 +3,7 @@ import { RelevoError } from '@relevo/client';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { CommandError } from './exit-codes.ts';
 
-export interface CheckedStep {
+export interface PrecheckedCommandStep {
   /** What the step changes, such as `topic orders`. */
   readonly target: string;
   /** Rejects if the step would be refused. It changes nothing. */
@@ -12,7 +12,9 @@ export interface CheckedStep {
 }
 
 /** Checks all steps, and then runs them in order. If one still fails, the error says which are done. */
-export async function checkAndRunSteps(steps: readonly CheckedStep[]): Promise<void> {
+export async function precheckAndRunCommandSteps(
+  steps: readonly PrecheckedCommandStep[],
+): Promise<void> {
   // The cluster's own refusal of the first step also comes before any change.
   for (const { check } of steps.slice(1)) {
     await check?.().catch((error: unknown) => {

@@ -27,7 +27,7 @@ const COLOURS: Style = {
   yellow: sealed(33, 39),
 };
 
-export const styleOf = (stream: { readonly isTTY?: boolean }, env: Environment): Style =>
+export const terminalStyleOf = (stream: { readonly isTTY?: boolean }, env: Environment): Style =>
   hasColours(stream, env) ? COLOURS : NO_STYLE;
 
 /** Escapes control characters, except our own colour codes and the characters in `kept`. */

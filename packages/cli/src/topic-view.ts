@@ -1,5 +1,5 @@
 /** Formats the text output of the `relevo topic` commands. */
-import { listText } from '@relevo/base/list-text';
+import { joinAsProseList } from '@relevo/base/list-text';
 import type { DescribedPartition, DescribedTopic } from '@relevo/client';
 import { formatTable } from './output.ts';
 import type { Style } from './style.ts';
@@ -75,7 +75,7 @@ function partitionNote(described: DescribedPartition): string {
 /** Explains why a partition has no leader. `whole` lists the brokers that have all its acknowledged records. */
 function whyNoLeader(whole: readonly number[], offline: readonly number[]): string {
   const away = whole.filter((id) => !offline.includes(id));
-  if (away.length > 0) return `start broker ${listText(away, 'or')}`;
+  if (away.length > 0) return `start broker ${joinAsProseList(away, 'or')}`;
   if (whole.length > 0) return `replica on broker ${whole.join(', ')} is offline, see its log`;
   return 'no replica is known to have all records';
 }

@@ -2,7 +2,7 @@
 import { chmodSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { securityFrom } from '#compiled/security/credentials';
+import { connectionSecurityFrom } from '#compiled/security/credentials';
 import { beforeEach, expect, test } from 'vitest';
 import { relevo } from './host.ts';
 
@@ -12,7 +12,7 @@ const run = (line: string, stdin = '', tty = false) =>
   relevo(line.split(' '), { env: { HOME: home }, stdin, tty });
 const loginOf = async (given = {}, env = {}, addresses = [ADDRESS]) => {
   const host = { env: { HOME: home, ...env }, stdin: process.stdin, stderr: process.stderr };
-  return (await securityFrom(host, given, { addresses, mayAsk: false })).sasl;
+  return (await connectionSecurityFrom(host, given, { addresses, mayAsk: false })).sasl;
 };
 const profiles = () => join(home, '.config/relevo/profiles.json');
 

@@ -1,7 +1,7 @@
 /** From facts to findings: a healthy cluster, and the finding for each problem. */
 import type { AddressFacts, ClusterFacts, ClockSample } from '#compiled/doctor/facts';
-import { overallStatus, type Finding } from '#compiled/doctor/findings';
-import { runChecks } from '#compiled/doctor/checks';
+import { overallFindingStatus, type DoctorFinding } from '#compiled/doctor/findings';
+import { runDoctorChecks } from '#compiled/doctor/checks';
 import { estimateClockSkew } from '#compiled/doctor/check-nodes';
 import { parseHostPort } from '#compiled/doctor/reach';
 import { describeArchiveResponse, topicArchive } from '@relevo/rpc/gen/client/backups';
@@ -18,12 +18,12 @@ import {
   type Change,
 } from './cluster-facts.ts';
 
-const bad = (facts: ClusterFacts): readonly Finding[] =>
-  runChecks(facts).filter(({ status }) => status !== 'ok');
+const bad = (facts: ClusterFacts): readonly DoctorFinding[] =>
+  runDoctorChecks(facts).filter(({ status }) => status !== 'ok');
 
 test('a healthy cluster has no problems', () => {
   expect(bad(factsOf())).toEqual([]);
-  expect(overallStatus(runChecks(factsOf()))).toBe('ok');
+  expect(overallFindingStatus(runDoctorChecks(factsOf()))).toBe('ok');
 });
 
 test.each([
@@ -66,7 +66,7 @@ test.each([
   );
 });
 
-type Expected = Pick<Finding, 'check' | 'status' | 'subject'> & {
+type Expected = Pick<DoctorFinding, 'check' | 'status' | 'subject'> & {
   readonly found: RegExp;
   readonly change: RegExp;
 };
@@ -649,8 +649,8 @@ test('without a controller majority, partition metadata is outdated and leaders 
     node: () => ({ controllerId: -1 }),
     look: (id) => (id === 1 ? {} : unreached(id, { kind: 'refused' })),
   };
-  const told = (change: Change): readonly Finding[] =>
-    runChecks(factsOf(change)).filter(({ check }) => check === 'partitions');
+  const told = (change: Change): readonly DoctorFinding[] =>
+    runDoctorChecks(factsOf(change)).filter(({ check }) => check === 'partitions');
   const [old, ...none] = told(alone);
   expect(none).toEqual([]);
   expect(old?.status).toBe('warn');
@@ -667,7 +667,7 @@ test('without a controller majority, partition metadata is outdated and leaders 
 
 test('only brokers with a missing replica must be started', () => {
   const change = (partition: Change['partition'], minInSync?: number): (string | null)[] =>
-    runChecks(
+    runDoctorChecks(
       factsOf({ fenced: [2, 3], ...(partition && { partition }), ...(minInSync && { minInSync }) }),
     )
       .filter(({ check }) => check === 'partitions')
@@ -702,7 +702,9 @@ test('two brokers that advertise the same address', () => {
       ),
     },
   }));
-  const findings = runChecks({ ...facts, given }).filter(({ check }) => check === 'advertised');
+  const findings = runDoctorChecks({ ...facts, given }).filter(
+    ({ check }) => check === 'advertised',
+  );
   expect(findings.map(({ status }) => status)).toEqual(['ok', 'fail', 'fail']);
   const found = 'brokers 2 and 3 advertise the same address; broker 2 answers there';
   expect(findings.slice(1).map((finding) => finding.found)).toEqual([found, found]);
@@ -725,7 +727,7 @@ test('an address that is advertised for another listener', () => {
     ...facts.addresses,
     ['localhost:19091', { ...entry, address: 'localhost:19091' }] as const,
   ]);
-  const [finding] = runChecks({ ...facts, given, addresses }).filter(
+  const [finding] = runDoctorChecks({ ...facts, given, addresses }).filter(
     ({ check }) => check === 'advertised-name',
   );
   expect(finding).toMatchObject({
@@ -744,7 +746,7 @@ test('a broker that answers at several addresses is listed with its advertised o
     ...facts.addresses,
     ['name:1', { ...entry, address: 'name:1' }] as const,
   ]);
-  const subjects = runChecks({ ...facts, addresses })
+  const subjects = runDoctorChecks({ ...facts, addresses })
     .filter(({ check }) => check === 'round-trip')
     .map(({ subject }) => subject);
   expect(subjects).toEqual([1, 2, 3].map((id) => `broker ${id} at ${addressOf(id)}`));
@@ -768,7 +770,7 @@ test('a reachable listener is suggested before a changed address', () => {
     { ...entry, ...unreached(1, { kind: 'silent', waitedMs: 1500 }) },
   ];
   const given = facts.given.map((one) => ({ ...one, address: 'name:1' }));
-  const withAll = (more: readonly AddressFacts[]): readonly Finding[] =>
+  const withAll = (more: readonly AddressFacts[]): readonly DoctorFinding[] =>
     bad({
       ...facts,
       given,
@@ -818,8 +820,8 @@ describe('clocks', () => {
     expect(estimateClockSkew([])).toBeUndefined();
   });
 
-  const offBy = (offsets: readonly number[], roundTripMs = 2): readonly Finding[] =>
-    runChecks(
+  const offBy = (offsets: readonly number[], roundTripMs = 2): readonly DoctorFinding[] =>
+    runDoctorChecks(
       factsOf({
         samples: (id) => [
           {

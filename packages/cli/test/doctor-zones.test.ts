@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { brokerDescription, topicConfigEntry } from '@relevo/rpc/gen/client/admin';
 import { partitionMetadata, topicMetadata } from '@relevo/rpc/gen/client/metadata';
-import { checkZones } from '#compiled/doctor/check-zones';
+import { diagnoseZones } from '#compiled/doctor/check-zones';
 import { factsOf, nodeOf, voter } from './cluster-facts.ts';
 
 const BROKERS = [1, 2, 3, 4, 5];
@@ -42,7 +42,7 @@ function findingsOf(
     voters: [nodeOf(WITNESS, { node: rackOf })],
     failure,
   };
-  return checkZones(factsOf({ cluster, given: { zones: facts } }));
+  return diagnoseZones(factsOf({ cluster, given: { zones: facts } }));
 }
 
 const subsets = (ids: number[]): number[][] =>

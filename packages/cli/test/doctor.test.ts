@@ -15,7 +15,7 @@ import {
   nodeDescription,
 } from '@relevo/rpc/gen/client/metadata';
 import { PromMetrics } from '@relevo/runtime/metrics';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { startHttpServer } from '@relevo/runtime/http-server';
 import { afterEach, describe, expect, test } from 'vitest';
 import { relevo } from './host.ts';
@@ -28,7 +28,7 @@ interface Finding {
   readonly change: string | null;
 }
 
-const { transport } = createPorts({ logger: { level: 'silent' } });
+const { transport } = createIoPorts({ logger: { level: 'silent' } });
 const closers: (() => unknown)[] = [];
 afterEach(async () => {
   for (const close of closers.splice(0)) await close();

@@ -7,13 +7,13 @@ import { Relevo } from '@relevo/client';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { codecs } from '@relevo/runtime/compression';
 import { PromMetrics } from '@relevo/runtime/metrics';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { createNode } from '@relevo/server/node';
 import { vi } from 'vitest';
 import { relevo } from './host.ts';
 import { freePorts } from './started-cluster.ts';
 
-const PORTS = createPorts({ logger: { level: 'silent' } });
+const PORTS = createIoPorts({ logger: { level: 'silent' } });
 const RECORDS = 6;
 export const RECORDS_FILE = 'orders-0/00000000000000000000.log';
 export const QUORUM_FILE = 'quorum/00000000000000000001.log';

@@ -14,14 +14,14 @@ import { KAFKA_PROTOCOL } from '@relevo/node/config/client-protocols';
 import { readConfig } from '@relevo/node/config/config-file';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { consoleLines } from '#compiled/local-cluster/http-port';
+import { webConsoleUrlLines } from '#compiled/local-cluster/http-port';
 import {
-  markRemoved,
-  planLayout,
-  refuseDataElsewhere,
+  markBrokerDecommissioned,
+  planLocalCluster,
+  refuseDataDirOutsideCluster,
   removePidFile,
-  writeLayout,
-  type LayoutOptions,
+  writeLocalClusterFiles,
+  type LocalClusterLayoutOptions,
   type LocalCluster,
 } from '#compiled/local-cluster/layout';
 import { lastLoggedErrors } from '#compiled/local-cluster/processes';
@@ -33,12 +33,12 @@ beforeEach(() => {
 afterEach(() => rmSync(directory, { recursive: true }));
 
 const data = (): string => join(directory, 'data');
-function prepareLayout(options: LayoutOptions): LocalCluster {
-  const { isNew, ...cluster } = planLayout(options);
-  writeLayout({ isNew, ...cluster });
+function prepareLayout(options: LocalClusterLayoutOptions): LocalCluster {
+  const { isNew, ...cluster } = planLocalCluster(options);
+  writeLocalClusterFiles({ isNew, ...cluster });
   return cluster;
 }
-const prepare = (options: Partial<LayoutOptions> = {}) =>
+const prepare = (options: Partial<LocalClusterLayoutOptions> = {}) =>
   prepareLayout({ directory: data(), fresh: false, ...options });
 
 /** The generated files are simple YAML: comments and `key: <JSON>` lines. */
@@ -84,20 +84,22 @@ describe('the data directory of relevo start', () => {
       true,
       true,
     ]);
-    expect(consoleLines(cluster, {})).toEqual(['Console and HTTP API: http://localhost:9094/']);
+    expect(webConsoleUrlLines(cluster, {})).toEqual([
+      'Console and HTTP API: http://localhost:9094/',
+    ]);
   });
 
   test('without the HTTP API does not get it by a start or by growth', () => {
     for (const { configFile } of prepare({ brokers: 1 }).brokers)
       writeFileSync(configFile, readFileSync(configFile, 'utf8').replace('http.api: true\n', ''));
-    expect(consoleLines(prepare({ brokers: 2 }), {})[0]).toContain('add "http.api: true"');
+    expect(webConsoleUrlLines(prepare({ brokers: 2 }), {})[0]).toContain('add "http.api: true"');
   });
 
   test('has no HTTP API if a variable moves the port', () => {
     const environment = { RELEVO_LISTENER_HTTP: '0.0.0.0:9094' };
-    const cluster = planLayout({ directory: data(), fresh: false, brokers: 1 });
-    writeLayout(cluster, environment);
-    expect(consoleLines(cluster, environment)[0]).toContain('are off');
+    const cluster = planLocalCluster({ directory: data(), fresh: false, brokers: 1 });
+    writeLocalClusterFiles(cluster, environment);
+    expect(webConsoleUrlLines(cluster, environment)[0]).toContain('are off');
   });
 
   test('from before there was a listener for Kafka clients stays as it is', () => {
@@ -155,7 +157,7 @@ describe('the data directory of relevo start', () => {
   });
 
   test('added brokers get new ids, the defaults of the others, and the addresses of those that are left', () => {
-    markRemoved(prepare({ brokers: 2 }), 1);
+    markBrokerDecommissioned(prepare({ brokers: 2 }), 1);
     expect(prepare({ brokers: 3 }).brokers.map(({ id }) => id)).toEqual([2, 3, 4]);
     expect(prepare().brokers.map(({ id }) => id)).toEqual([2, 3, 4]);
     expect(settings(join(data(), 'broker-3.yaml'))).toMatchObject({
@@ -194,7 +196,7 @@ describe('the data directory of relevo start', () => {
 
   test('planning changes nothing', () => {
     const first = prepare({ brokers: 1 });
-    const plan = planLayout({ directory: data(), fresh: true });
+    const plan = planLocalCluster({ directory: data(), fresh: true });
     expect(plan).toMatchObject({ isNew: true, port: 9093 });
     expect(plan.brokers).toHaveLength(3);
     expect(prepare()).toEqual(first);
@@ -213,8 +215,8 @@ describe('a data directory that was moved or copied', () => {
   const dataOf = (cluster: LocalCluster): string[] =>
     cluster.brokers.map(({ configFile }) => readConfig(configFile, {})['log.dir']);
   const planElsewhere = (environment = {}): LocalCluster => {
-    const plan = planLayout({ directory: elsewhere(), fresh: false });
-    refuseDataElsewhere(plan, environment);
+    const plan = planLocalCluster({ directory: elsewhere(), fresh: false });
+    refuseDataDirOutsideCluster(plan, environment);
     return plan;
   };
 
@@ -236,7 +238,7 @@ describe('a data directory that was moved or copied', () => {
       writeFileSync(configFile, old);
       expect(old).toContain(`${data()}/broker-${id}`);
     }
-    refuseDataElsewhere(planLayout({ directory: data(), fresh: false }), {});
+    refuseDataDirOutsideCluster(planLocalCluster({ directory: data(), fresh: false }), {});
     cpSync(data(), elsewhere(), { recursive: true });
     expect(() => planElsewhere()).toThrow(
       `log.dir in ${elsewhere()}/broker-1.yaml is ${data()}/broker-1, which is outside ${elsewhere()}: ` +
@@ -281,7 +283,7 @@ describe('the reason why a broker did not start', () => {
 });
 
 test('MQTT can be turned on later, stays on, reaches added brokers, and can move', () => {
-  const ports = (options: Partial<LayoutOptions> = {}) =>
+  const ports = (options: Partial<LocalClusterLayoutOptions> = {}) =>
     prepare(options).brokers.flatMap(({ configFile }) =>
       readConfig(configFile, {})['listener.mqtt'].map(({ address }) =>
         Number(address.split(':')[1]),

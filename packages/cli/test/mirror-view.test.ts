@@ -1,6 +1,10 @@
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { expect, test } from 'vitest';
-import { failoverText, mirrorStatusText, mirrorVerdictText } from '#compiled/mirror/mirror-view';
+import {
+  mirrorFailoverText,
+  mirrorStatusText,
+  mirrorVerdictText,
+} from '#compiled/mirror/mirror-view';
 import { NO_STYLE } from '#compiled/style';
 
 test('a watched status of 1,000 topics fits a screen, and begins with those that have a problem', () => {
@@ -30,7 +34,7 @@ test('a failover names the offsets in partitions that had no copy', () => {
   const topics = [7, 2].map((lag) =>
     wire.mirroredTopicStatus({ name: `t${lag}`, lag, partitions }),
   );
-  expect(failoverText(topics, NO_STYLE).match(/.*no copy.*/g)).toEqual([
+  expect(mirrorFailoverText(topics, NO_STYLE).match(/.*no copy.*/g)).toEqual([
     't7: 5 more offsets at the source, in partitions that had no copy',
   ]);
 });

@@ -1,6 +1,6 @@
 /** What `cluster status` and `doctor` say when a question about moves fails. */
 import { RpcError } from '@relevo/base/ports';
-import { checkMoves } from '#compiled/doctor/check-moves';
+import { diagnoseReplicaMoves } from '#compiled/doctor/check-moves';
 import { moveActivityLines, fetchMoveActivity } from '#compiled/moves/activity';
 import { RelevoError } from '@relevo/client';
 import { listMovesResponse } from '@relevo/rpc/gen/client/moves';
@@ -18,7 +18,7 @@ test.each([
   const fail = () => Promise.reject(error);
   const activity = await fetchMoveActivity({ list: call === 'list' ? fail : idle, plan: fail });
   expect(moveActivityLines(activity)).toEqual(lines);
-  expect(checkMoves(factsOf({ given: { activity } }))).toMatchObject(
+  expect(diagnoseReplicaMoves(factsOf({ given: { activity } }))).toMatchObject(
     lines.map((found) => ({ status: 'warn', found })),
   );
 });

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { movesText, movePlanText } from '#compiled/moves/moves-view';
+import { replicaMovesText, movePlanText } from '#compiled/moves/moves-view';
 import { NO_STYLE } from '#compiled/style';
 import {
   listMovesResponse,
@@ -39,7 +39,7 @@ test('running moves have bars, and each cause of a stall is named once', () => {
     remainingMs: 130_000,
     decommissions,
   });
-  expect(movesText(listed, NO_STYLE)).toMatchInlineSnapshot(`
+  expect(replicaMovesText(listed, NO_STYLE)).toMatchInlineSnapshot(`
     "partition  from   to     reason   progress               copied              limit      time left
     orders-1   1,2,3  4,2,3  balance  ░░░░░░░░░░░░░░░░   0%  0 B of 1.0 MB       50.0 MB/s  stalled
     orders-2   1,2,3  4,2,3  balance  ░░░░░░░░░░░░░░░░   0%  0 B of 1.0 MB       -          stalled
@@ -55,7 +55,7 @@ test('a long list is cut, but not its stalled moves', () => {
   const moves = Array.from({ length: 500 }, (_, partition) =>
     runningMove({ ...move, partition, stalled: partition === 499 ? 'no room' : '' }),
   );
-  const lines = movesText(listMovesResponse({ moves }), NO_STYLE).split('\n');
+  const lines = replicaMovesText(listMovesResponse({ moves }), NO_STYLE).split('\n');
   expect(lines[1]).toMatch(/^orders-499 .*stalled$/);
   expect(lines[21]).toBe('… and 480 more; --json lists all');
 });

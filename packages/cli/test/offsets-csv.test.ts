@@ -3,7 +3,7 @@ import { parse } from 'csv-parse/sync';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { decodeTextFile } from '@relevo/base/text-files';
-import { csvLine, parseOffsets } from '#compiled/group/offsets-csv';
+import { csvLine, parseOffsetsCsv } from '#compiled/group/offsets-csv';
 
 const awkward = fc.constantFrom(...Array.from('\'"=+-@,;|# \t\r\n\0\\\uFEFF\u00A0＝a1'));
 const unit = fc.oneof(awkward, fc.string({ unit: 'binary', minLength: 1, maxLength: 1 }));
@@ -18,7 +18,7 @@ const rows = (group: fc.Arbitrary<string>) =>
     { selector: ({ partition }) => partition, maxLength: 4 },
   );
 const id = fc.string({ unit: fc.oneof(awkward, unit), minLength: 1 });
-const imported = (text: string): unknown => parseOffsets(decodeTextFile(Buffer.from(text)));
+const imported = (text: string): unknown => parseOffsetsCsv(decodeTextFile(Buffer.from(text)));
 
 test('every id survives export and import, and no cell is a formula', () => {
   fc.assert(
@@ -80,7 +80,7 @@ test.each([
   ['orders,0,2', /^line 2 gives a second offset/],
   ['"orders,1,2', /not valid CSV.*line 2/],
 ] as [string, RegExp][])('the line %s is refused', (line, message) => {
-  expect(() => parseOffsets(`orders,0,1\n${line}`)).toThrow(message);
+  expect(() => parseOffsetsCsv(`orders,0,1\n${line}`)).toThrow(message);
 });
 
 test('a name in an unknown encoding is refused', () => {

@@ -3,8 +3,12 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { planLayout, removePidFile, writeLayout } from '#compiled/local-cluster/layout';
-import type { LayoutOptions } from '#compiled/local-cluster/layout';
+import {
+  planLocalCluster,
+  removePidFile,
+  writeLocalClusterFiles,
+} from '#compiled/local-cluster/layout';
+import type { LocalClusterLayoutOptions } from '#compiled/local-cluster/layout';
 import { relevo } from './host.ts';
 import { argumentsOf, commandsIn } from './pasting.ts';
 import { StartedCluster } from './started-cluster.ts';
@@ -15,9 +19,9 @@ beforeEach(() => {
 });
 afterEach(() => fs.rmSync(directory, { recursive: true }));
 
-function layOut(options: Partial<LayoutOptions> = {}): void {
-  const cluster = planLayout({ directory, fresh: false, brokers: 1, ...options });
-  writeLayout(cluster);
+function layOut(options: Partial<LocalClusterLayoutOptions> = {}): void {
+  const cluster = planLocalCluster({ directory, fresh: false, brokers: 1, ...options });
+  writeLocalClusterFiles(cluster);
   removePidFile(cluster);
 }
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { StartPosition } from '@relevo/client';
 import { parseTopicPartitions } from '#compiled/group/reset-options';
-import { parsePosition } from '#compiled/position';
+import { parseLogPositionOption } from '#compiled/position';
 
 const NOW = Date.UTC(2026, 10, 21, 12);
 
@@ -30,7 +30,7 @@ test.each<[string, StartPosition]>([
   ['2h', { timestamp: NOW - 7_200_000 }],
   ['1d', { timestamp: NOW - 86_400_000 }],
 ])('--from %s', (text, expected) => {
-  expect(parsePosition(text, NOW)).toEqual(expected);
+  expect(parseLogPositionOption(text, NOW)).toEqual(expected);
 });
 
 test.each([
@@ -47,7 +47,7 @@ test.each([
   '3y',
   '26/12/2026',
 ])('--from %j is rejected, with the valid forms', (text) => {
-  expect(() => parsePosition(text, NOW)).toThrow('use earliest, latest, an offset (42)');
+  expect(() => parseLogPositionOption(text, NOW)).toThrow('use earliest, latest, an offset (42)');
 });
 
 test.each(['mix:,', 'mix:1,', 'mix:,1', 'mix:1,,2', 'mix:4294967296'])(

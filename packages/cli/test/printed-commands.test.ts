@@ -1,6 +1,6 @@
 /** Where the connection goes in a command that is part of a text. */
 import { expect, test } from 'vitest';
-import { jsonWithConnection, withConnection } from '#compiled/printed-commands';
+import { addConnectionFlagsInJson, addConnectionFlagsToCommands } from '#compiled/printed-commands';
 import { allCommands } from './pasting.ts';
 
 const connection = { bootstrap: 'a:1' };
@@ -8,7 +8,7 @@ const connection = { bootstrap: 'a:1' };
 test('exactly the commands that connect get the connection', async () => {
   for (const [name, { connects }] of await allCommands()) {
     const text = `see "relevo ${name}"`;
-    expect(withConnection(text, connection)).toBe(
+    expect(addConnectionFlagsToCommands(text, connection)).toBe(
       connects ? `see "relevo ${name} --bootstrap a:1"` : text,
     );
   }
@@ -29,14 +29,14 @@ test.each([
   "see: relevo group describe 'a --profile b'§",
   'change it with "relevo config"',
 ])('%s', (marked) => {
-  expect(withConnection(marked.replaceAll('§', ''), connection)).toBe(
+  expect(addConnectionFlagsToCommands(marked.replaceAll('§', ''), connection)).toBe(
     marked.replaceAll('§', ' --bootstrap a:1'),
   );
 });
 
 test('JSON stays valid, and a name in it stays as it is', () => {
   const json = JSON.stringify({ group: 'my relevo audit', change: 'see "relevo doctor"' });
-  expect(JSON.parse(jsonWithConnection(json, { ca: 'my "ca".pem', tls: 'true' }))).toEqual({
+  expect(JSON.parse(addConnectionFlagsInJson(json, { ca: 'my "ca".pem', tls: 'true' }))).toEqual({
     group: 'my relevo audit',
     change: `see "relevo doctor --tls --ca 'my "ca".pem'"`,
   });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { compileFormat } from '#compiled/record-format';
+import { compileRecordFormat } from '#compiled/record-format';
 import type { ShownRecord } from '#compiled/record-json';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -17,7 +17,7 @@ const record: ShownRecord = {
 };
 
 const show = (format: string, changes: Partial<ShownRecord> = {}): Uint8Array =>
-  compileFormat(format)({ ...record, ...changes });
+  compileRecordFormat(format)({ ...record, ...changes });
 const text = (format: string, changes: Partial<ShownRecord> = {}): string =>
   new TextDecoder().decode(show(format, changes));
 
@@ -55,7 +55,7 @@ describe('formats', () => {
     ['\\q', '"\\q" in "\\q" is not a valid escape'],
     ['\\x4', '"\\x" in "\\x4" is not a valid escape'],
   ])('%j is rejected', (format, message) => {
-    expect(() => compileFormat(format)).toThrow(message);
+    expect(() => compileRecordFormat(format)).toThrow(message);
   });
 });
 

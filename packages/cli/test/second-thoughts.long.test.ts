@@ -1,6 +1,10 @@
 /** An operator forces, cancels and takes back changes of a cluster of `relevo start`. */
 import { appendFileSync } from 'node:fs';
-import { planLayout, removePidFile, writeLayout } from '#compiled/local-cluster/layout';
+import {
+  planLocalCluster,
+  removePidFile,
+  writeLocalClusterFiles,
+} from '#compiled/local-cluster/layout';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { relevo } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
@@ -9,8 +13,8 @@ const LONG_WAIT = { timeout: 30_000, interval: 100 };
 
 /** Broker 4 is alone on its rack. */
 function withRacks(directory: string, port: number): void {
-  const layout = planLayout({ directory, port, brokers: 4, fresh: false });
-  writeLayout(layout);
+  const layout = planLocalCluster({ directory, port, brokers: 4, fresh: false });
+  writeLocalClusterFiles(layout);
   removePidFile(layout);
   for (const { id, configFile } of layout.brokers) {
     appendFileSync(configFile, `broker.rack: ${id === 4 ? 'b' : 'a'}\n`);

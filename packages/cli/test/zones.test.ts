@@ -1,7 +1,7 @@
 import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { expect, onTestFinished, test } from 'vitest';
-import type { Finding } from '#compiled/doctor/findings';
+import type { DoctorFinding } from '#compiled/doctor/findings';
 import { relevo } from './host.ts';
 
 test('the loss of a zone stops what the doctor has said, until the zone is back', async () => {
@@ -14,7 +14,7 @@ test('the loss of a zone stops what the doctor has said, until the zone is back'
   await client.admin.createTopic({ topic: 'narrow', assignment: [[1, 4, 2]] });
 
   const { stdout } = await relevo(['doctor', '--json', '--bootstrap', cluster.bootstrap[0] ?? '']);
-  const checks: Finding[] = JSON.parse(stdout).checks;
+  const checks: DoctorFinding[] = JSON.parse(stdout).checks;
   expect(
     checks
       .filter(({ check }) => check === 'zones')

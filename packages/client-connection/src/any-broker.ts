@@ -48,7 +48,7 @@ export interface AnyBrokerAnswer<Response> {
 }
 
 /** Thrown when a call gives up. `retriedBlindly` means that an unanswered attempt may have taken effect. */
-export class CallFailure extends Error {
+export class AnyBrokerCallFailure extends Error {
   readonly error: unknown;
   readonly retriedBlindly: boolean;
 
@@ -92,7 +92,7 @@ export class AnyBroker {
     try {
       return (await this.attempt(method, request, options)).response;
     } catch (thrown) {
-      if (!(thrown instanceof CallFailure)) throw thrown;
+      if (!(thrown instanceof AnyBrokerCallFailure)) throw thrown;
       throw toRelevoError(options.what, thrown.error, thrown.retriedBlindly);
     }
   }
@@ -112,7 +112,7 @@ export class AnyBroker {
     let timeouts = 0;
     for (let attempt = 0; ; attempt++) {
       if (options.signal?.aborted === true) throw abortedError(options.what);
-      if (this.#closedError) throw new CallFailure(this.#closedError, retriedBlindly);
+      if (this.#closedError) throw new AnyBrokerCallFailure(this.#closedError, retriedBlindly);
       const { preferred } = this.#connections;
       const isPreferred = attempt === 0 && preferred !== undefined && preferred !== options.avoid;
       const address = isPreferred ? preferred : this.pick(options.avoid);
@@ -140,7 +140,7 @@ export class AnyBroker {
         const now = clock.monotonicMs();
         const isFinal =
           saysUnknown(error, options.doneBefore) && now - startMs >= UNKNOWN_RETRY_TIMEOUT_MS;
-        if (isFinal || !isRetriable(error)) throw new CallFailure(error, retriedBlindly);
+        if (isFinal || !isRetriable(error)) throw new AnyBrokerCallFailure(error, retriedBlindly);
         retriedBlindly ||= mayHaveTakenEffect(error);
         if (left >= attemptMs || reason === undefined || !isTimeout(error)) reason = error;
         if (now + waitMs >= deadline) throw this.#finalFailure(options, reason, retriedBlindly);
@@ -149,10 +149,14 @@ export class AnyBroker {
     }
   }
 
-  #finalFailure(options: AnyBrokerCall, error: unknown, retriedBlindly: boolean): CallFailure {
+  #finalFailure(
+    options: AnyBrokerCall,
+    error: unknown,
+    retriedBlindly: boolean,
+  ): AnyBrokerCallFailure {
     const own = error instanceof RpcError && error.code !== undefined;
     const last = own ? error : timedOut(options, error, retriedBlindly);
-    return new CallFailure(last, retriedBlindly);
+    return new AnyBrokerCallFailure(last, retriedBlindly);
   }
 
   /** Returns the address of the next broker in turn. It is one of `avoid` only if there is no other. */

@@ -4,7 +4,7 @@
  * partition never returns to a lower leader epoch (or a lower partition epoch within it), and a full update
  * with an older version can only add topics.
  */
-import { listText } from '@relevo/base/list-text';
+import { joinAsProseList } from '@relevo/base/list-text';
 import { brokerId, leaderEpoch, partitionEpoch } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, PartitionEpoch } from '@relevo/base/ids';
 import type {
@@ -47,7 +47,7 @@ export interface KnownBroker {
 }
 
 /** What an update changed, for listeners. */
-export interface ViewChange {
+export interface ClusterViewChange {
   /** New partitions, and partitions with a new leader or leader epoch. */
   readonly partitions: readonly PartitionView[];
   /** Partitions where only the ISR or the replicas changed. */
@@ -58,7 +58,7 @@ export interface ViewChange {
   readonly brokersChanged: boolean;
 }
 
-export const NO_CHANGE: ViewChange = {
+export const NO_CLUSTER_VIEW_CHANGE: ClusterViewChange = {
   partitions: [],
   inSync: [],
   topics: [],
@@ -116,7 +116,7 @@ export class ClusterView {
     return this.#brokers.get(id)?.address;
   }
 
-  apply(update: MetadataUpdate): ViewChange {
+  apply(update: MetadataUpdate): ClusterViewChange {
     const change: MutableChange = {
       partitions: [],
       inSync: [],
@@ -151,20 +151,20 @@ export class ClusterView {
   }
 
   /** Applies an answer to GetMetadata. `full`: all topics were requested. */
-  applyMetadata(metadata: ClusterMetadata, full: boolean): ViewChange {
+  applyMetadata(metadata: ClusterMetadata, full: boolean): ClusterViewChange {
     // Ignore metadata from another cluster. Brokers of older releases do not check our cluster id.
     if (this.clusterId !== '' && ![this.clusterId, ''].includes(metadata.clusterId))
-      return NO_CHANGE;
+      return NO_CLUSTER_VIEW_CHANGE;
     const known = metadata.topics.filter(({ error, topicId }) => error === 0 && topicId !== '');
     return this.apply({ ...metadata, full, topics: known, deletedTopicIds: [] });
   }
 
   /** Stores the partition leader that a broker named in an error response, if its epoch is newer than ours. */
-  applyHint(topicId: string, partition: number, hint: CurrentLeader): ViewChange {
+  applyHint(topicId: string, partition: number, hint: CurrentLeader): ClusterViewChange {
     const topic = this.#byId.get(topicId);
     const known = topic?.partitions[partition];
-    if (topic === undefined || known === undefined) return NO_CHANGE;
-    if (hint.leaderEpoch <= known.leaderEpoch) return NO_CHANGE;
+    if (topic === undefined || known === undefined) return NO_CLUSTER_VIEW_CHANGE;
+    if (hint.leaderEpoch <= known.leaderEpoch) return NO_CLUSTER_VIEW_CHANGE;
     const leader = brokerId(hint.brokerId);
     const brokersChanged = leader >= 0 && hint.address !== '' && !this.#brokers.has(leader);
     if (brokersChanged) {
@@ -172,7 +172,7 @@ export class ClusterView {
     }
     const told = { ...known, leader, leaderEpoch: leaderEpoch(hint.leaderEpoch) };
     topic.partitions[partition] = told;
-    return { ...NO_CHANGE, partitions: [told], brokersChanged };
+    return { ...NO_CLUSTER_VIEW_CHANGE, partitions: [told], brokersChanged };
   }
 
   #replaceBrokers(brokers: readonly BrokerMetadata[], change: MutableChange): void {
@@ -225,9 +225,9 @@ export class ClusterView {
 export function explainNoLeader({ isr, elr, offline }: PartitionView): string {
   const whole = [...isr, ...elr];
   const away = whole.filter((id) => !offline.includes(id));
-  if (away.length > 0) return `no leader until broker ${listText(away, 'or')} is back`;
+  if (away.length > 0) return `no leader until broker ${joinAsProseList(away, 'or')} is back`;
   if (whole.length === 0) return 'no leader, and no replica is known to have all records';
-  return `no leader, because the replica on broker ${listText(whole, 'and')} is offline`;
+  return `no leader, because the replica on broker ${joinAsProseList(whole, 'and')} is offline`;
 }
 
 function mergePartition(topic: MutableTopic, told: PartitionMetadata, change: MutableChange): void {

@@ -36,7 +36,7 @@ export interface StatusDeps {
   readonly reason: () => string;
 }
 
-export class StatusKeeper {
+export class ConnectionStatusTracker {
   readonly #deps: StatusDeps;
   readonly #listeners: Readonly<Record<ConnectionStatus['state'], Set<StatusListener>>> = {
     connected: new Set(),

@@ -8,7 +8,7 @@ import type { Channel } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { Dialer } from './client-ports.ts';
-import { SeenStarts } from './seen-starts.ts';
+import { SeenBrokerRuns } from './seen-starts.ts';
 
 /** If connecting takes longer than this, the link counts as slow, and the client's internal timeouts grow. */
 const FAST_MS = 250;
@@ -29,7 +29,7 @@ export class Connections {
   clusterId: string | undefined;
   /** Returns the name of the broker expected at an address, or undefined if any broker may answer there. */
   nodeAt: ((address: string) => string | undefined) | undefined;
-  readonly seenStarts: SeenStarts = new SeenStarts();
+  readonly seenStarts: SeenBrokerRuns = new SeenBrokerRuns();
   /** How long one attempt to connect may take. */
   readonly connectMs: number;
   readonly #transport: Dialer;

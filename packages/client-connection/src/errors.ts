@@ -35,7 +35,7 @@ export const OWN_ERRORS: Readonly<Record<OwnErrorCode, string>> = {
   HANDLER_FAILED: 'a callback failed, or a handler without a dead-letter topic ran out of attempts',
 };
 
-export interface RelevoErrorMore extends ErrorOptions {
+export interface RelevoErrorExtraOptions extends ErrorOptions {
   /** Whether the failed operation may have taken effect anyway. Default: false. */
   readonly outcomeUnknown?: boolean;
   /** Only with LOG_TRUNCATED. */
@@ -64,7 +64,7 @@ export class RelevoError extends Error {
    */
   declare readonly receipts?: readonly (Receipt | undefined)[];
 
-  constructor(code: RelevoErrorCode, message: string, more: RelevoErrorMore = {}) {
+  constructor(code: RelevoErrorCode, message: string, more: RelevoErrorExtraOptions = {}) {
     super(message, more);
     this.code = code;
     this.outcomeUnknown = more.outcomeUnknown ?? false;
@@ -144,5 +144,5 @@ export const mayHaveTakenEffect = (error: unknown): boolean =>
 export const closedError = (what: string, outcomeUnknown = false): RelevoError =>
   new RelevoError('CLOSED', `${what} is closed`, { outcomeUnknown });
 
-export const abortedError = (what: string, more: RelevoErrorMore = {}): RelevoError =>
+export const abortedError = (what: string, more: RelevoErrorExtraOptions = {}): RelevoError =>
   new RelevoError('ABORTED', `${what} was aborted by its signal`, more);

@@ -11,7 +11,7 @@
  * wins. So a broker that hangs costs a second, and a slow link still has all of `connectTimeoutMs`.
  *
  * The watched broker may be cut off from the controllers. So after errors the client calls `refresh`, which
- * asks another broker. It also switches if `StaleWatchCheck` finds that others have newer metadata.
+ * asks another broker. It also switches if `StaleMetadataWatchCheck` finds that others have newer metadata.
  */
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import { nodeName } from '@relevo/base/ids';
@@ -24,9 +24,9 @@ import type { TopicLeaders } from '@relevo/rpc/gen/client/queues';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
 import { AnyBroker } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
-import { ClusterView, NO_CHANGE } from './cluster-view.ts';
-import type { KnownBroker, PartitionView, TopicView, ViewChange } from './cluster-view.ts';
-import { StatusKeeper } from './connection-status.ts';
+import { ClusterView, NO_CLUSTER_VIEW_CHANGE } from './cluster-view.ts';
+import type { KnownBroker, PartitionView, TopicView, ClusterViewChange } from './cluster-view.ts';
+import { ConnectionStatusTracker } from './connection-status.ts';
 import type { Connections } from './connections.ts';
 import {
   RelevoError,
@@ -37,11 +37,11 @@ import {
   isAuthenticationFailure,
 } from './errors.ts';
 import { MetadataWatch } from './metadata-watch.ts';
-import { RollbackCheck } from './rollback-check.ts';
+import { ClusterRollbackCheck } from './rollback-check.ts';
 import { withTimeoutAndSignal, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
-import { StaleWatchCheck } from './stale-watch-check.ts';
-import type { Doubt } from './stale-watch-check.ts';
+import { StaleMetadataWatchCheck } from './stale-watch-check.ts';
+import type { NoControllerSuspicion } from './stale-watch-check.ts';
 
 /** The minimum time between two metadata refreshes. After a slow refresh, the client waits longer. */
 const REFRESH_INTERVAL_MS = 100;
@@ -57,14 +57,14 @@ const CONTROLLER_RETRY_MS = 100;
 /** The timeout for asking a broker for the list of controllers, which only goes into an error message. */
 const VOTERS_TIMEOUT_MS = 500;
 
-export type ViewListener = (change: ViewChange) => void;
+export type ClusterViewListener = (change: ClusterViewChange) => void;
 
 export interface WaitForTopic {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface FirstContact {
+export interface FirstClusterContactOptions {
   readonly timeoutMs: number;
   /** Whether to keep trying while every address refuses the connection. */
   readonly waitForBrokers: boolean;
@@ -78,18 +78,18 @@ export function checkTopicAuthorized(told: TopicMetadata | undefined): void {
 }
 
 export class Metadata {
-  readonly contact: StatusKeeper;
+  readonly contact: ConnectionStatusTracker;
   readonly view: ClusterView = new ClusterView();
   readonly anyBroker: AnyBroker;
-  readonly #rollbackCheck: RollbackCheck;
-  readonly #watchCheck: StaleWatchCheck;
+  readonly #rollbackCheck: ClusterRollbackCheck;
+  readonly #watchCheck: StaleMetadataWatchCheck;
   /** The fatal error that has stopped the client, if any. */
   #failure: RelevoError | undefined;
   readonly #failureListeners = new Set<(error: RelevoError) => void>();
   readonly #ports: ClientPorts;
   readonly #connections: Connections;
   readonly #bootstrap: readonly string[];
-  readonly #listeners = new Set<ViewListener>();
+  readonly #listeners = new Set<ClusterViewListener>();
   /** For each broker address, why the last metadata stream to it ended. */
   readonly #failures = new Map<string, string>();
   /** The unexpected cluster id that each address has answered with. Cleared when our own cluster answers. */
@@ -123,19 +123,28 @@ export class Metadata {
     this.#bootstrap = bootstrap;
     this.anyBroker = new AnyBroker(ports, connections, () => this.#candidates());
     const { view, anyBroker } = this;
-    this.#rollbackCheck = new RollbackCheck({
+    this.#rollbackCheck = new ClusterRollbackCheck({
       ports,
       view,
       anyBroker,
       onRollback: (error) => this.#fail(error),
     });
-    this.#watchCheck = new StaleWatchCheck({ ports, view, anyBroker, watch: () => this.#watch });
+    this.#watchCheck = new StaleMetadataWatchCheck({
+      ports,
+      view,
+      anyBroker,
+      watch: () => this.#watch,
+    });
     this.#ready.promise.catch(() => undefined);
-    this.contact = new StatusKeeper({ ports, connections, reason: () => this.#reasons() });
+    this.contact = new ConnectionStatusTracker({
+      ports,
+      connections,
+      reason: () => this.#reasons(),
+    });
   }
 
   /** Starts watching; resolves when the first full metadata has arrived. */
-  start({ timeoutMs, waitForBrokers, signal }: FirstContact): Promise<void> {
+  start({ timeoutMs, waitForBrokers, signal }: FirstClusterContactOptions): Promise<void> {
     this.#mustFailFast = !waitForBrokers;
     this.#waitsForBrokers = waitForBrokers;
     this.#watchNext();
@@ -183,7 +192,7 @@ export class Metadata {
   }
 
   /** Calls `listener` after each change; returns a function that stops this. */
-  onChange(listener: ViewListener): () => void {
+  onChange(listener: ClusterViewListener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -209,11 +218,11 @@ export class Metadata {
         return this.view.applyHint(topicId, partition, { ...leader, address: '' }).partitions;
       }),
     );
-    this.#publishHinted({ ...NO_CHANGE, partitions });
+    this.#publishHinted({ ...NO_CLUSTER_VIEW_CHANGE, partitions });
   }
 
   /** Set while the watched broker names no controller. */
-  get doubt(): Doubt | undefined {
+  get doubt(): NoControllerSuspicion | undefined {
     return this.#watchCheck.doubt;
   }
 
@@ -472,12 +481,12 @@ export class Metadata {
   }
 
   /** Publishes a change that the watch should have told. */
-  #publishHinted(change: ViewChange): void {
+  #publishHinted(change: ClusterViewChange): void {
     if (change.partitions.length > 0) this.#watchCheck.suspect();
     this.#publish(change);
   }
 
-  #publish(change: ViewChange): void {
+  #publish(change: ClusterViewChange): void {
     const { partitions, inSync, topics, deleted, brokersChanged } = change;
     if (brokersChanged) {
       const addresses = this.view.brokers().map((broker) => broker.address);

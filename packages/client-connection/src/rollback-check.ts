@@ -1,6 +1,6 @@
 /**
  * Detects that the brokers' disks were restored from an older copy. Usually a broker notices that
- * itself (see `SeenStarts`), but not in older releases, or if it never restarted after the copy was
+ * itself (see `SeenBrokerRuns`), but not in older releases, or if it never restarted after the copy was
  * made. The only sign then is a lower leader epoch than the client has already seen.
  *
  * Stale metadata looks the same. So if the lower epoch persists, the client confirms it with
@@ -27,7 +27,7 @@ interface RollbackCheckDeps {
   readonly onRollback: (error: RelevoError) => void;
 }
 
-export class RollbackCheck {
+export class ClusterRollbackCheck {
   readonly #deps: RollbackCheckDeps;
   /** The partitions for which the metadata stream reports an older leader epoch than the client has seen. */
   readonly #regressedPartitions = new Map<string, PartitionView & { readonly topic: string }>();

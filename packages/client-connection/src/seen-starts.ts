@@ -3,13 +3,13 @@
  * incarnation id whenever it boots, and the client sends the latest ids that it knows with every
  * call. A broker that has no record of the id has lost data, and rejects the call.
  */
-import { incarnationAmong, laterBrokerRunId, brokerRunId } from '@relevo/base/incarnation';
+import { incarnationOfDirectory, laterBrokerRunId, brokerRunId } from '@relevo/base/incarnation';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 
 /** The most brokers listed in the header `relevo-seen-starts`. Each takes 50 bytes, and proxies limit headers. */
 const NAMED_MAX = 16;
 
-export class SeenStarts {
+export class SeenBrokerRuns {
   #brokers: readonly (BrokerMetadata & { readonly start: string })[] = [];
 
   /** The ids of the brokers' data directories. Older brokers do not report one, and are left out. */
@@ -36,7 +36,7 @@ export class SeenStarts {
         const [directoryId = ''] = broker.start.split('/');
         return {
           ...broker,
-          start: brokerRunId(directoryId, incarnationAmong(starts, directoryId)),
+          start: brokerRunId(directoryId, incarnationOfDirectory(starts, directoryId)),
         };
       }),
     );

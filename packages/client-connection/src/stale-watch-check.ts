@@ -25,7 +25,7 @@ const QUESTION = { what: 'comparing the metadata', timeoutMs: 3_000, attemptMs: 
 const LAG_MAX_MS = 1_000;
 
 /** Since when the watched brokers have named no controller, in monotonic ms, and a message for people. */
-export interface Doubt {
+export interface NoControllerSuspicion {
   readonly sinceMs: number;
   readonly why: string;
 }
@@ -37,8 +37,8 @@ interface WatchCheckDeps {
   readonly watch: () => MetadataWatch | undefined;
 }
 
-export class StaleWatchCheck {
-  doubt: Doubt | undefined;
+export class StaleMetadataWatchCheck {
+  doubt: NoControllerSuspicion | undefined;
   readonly #deps: WatchCheckDeps;
   #questions = 0;
   /** Set from a suspicion until another broker has answered. */

@@ -123,7 +123,7 @@ export async function isDoneWithin(
 }
 
 /** Waits for `work`. Returns false if the signal is aborted before it has finished. */
-export async function isDoneBefore(
+export async function isDoneBeforeAbort(
   signal: AbortSignal | undefined,
   work: Promise<unknown>,
 ): Promise<boolean> {

@@ -115,7 +115,7 @@ export interface ProduceAttempt<Batch, Answer> {
  * - `retry`: send the batches again after a pause.
  * - `restart`: send the batches again, with new numbers.
  */
-export interface BatchDecision<Batch, Answer> {
+export interface ProducedBatchDecision<Batch, Answer> {
   readonly kind: 'written' | 'duplicate' | 'failed' | 'retry' | 'restart';
   readonly pending: UnsettledBatch<Batch, Answer>;
   readonly code: ErrorCode;
@@ -199,15 +199,18 @@ export class PartitionProducer<
   }
 
   /** Applies an answer and returns the decisions, in order: none if it is stale, or earlier batches are unanswered. */
-  answered(attempt: ProduceAttempt<Batch, Answer>, answer: Answer): BatchDecision<Batch, Answer>[] {
+  answered(
+    attempt: ProduceAttempt<Batch, Answer>,
+    answer: Answer,
+  ): ProducedBatchDecision<Batch, Answer>[] {
     if (attempt.pending.attempt !== attempt) return [];
     attempt.answer = answer;
     return this.processResponses();
   }
 
   /** Processes the responses to the oldest batches, up to the first unanswered one. Call it after `giveUp` too. */
-  processResponses(): BatchDecision<Batch, Answer>[] {
-    const decisions: BatchDecision<Batch, Answer>[] = [];
+  processResponses(): ProducedBatchDecision<Batch, Answer>[] {
+    const decisions: ProducedBatchDecision<Batch, Answer>[] = [];
     for (;;) {
       const head = this.#queue[0]?.attempt;
       if (head?.answer === undefined) return decisions;
@@ -246,7 +249,7 @@ export class PartitionProducer<
     attempt: ProduceAttempt<Batch, Answer>,
     code: ErrorCode,
     answer: Answer,
-  ): BatchDecision<Batch, Answer>['kind'] | 'split' {
+  ): ProducedBatchDecision<Batch, Answer>['kind'] | 'split' {
     const { pending } = attempt;
     if (code === 'NONE' || code === 'DUPLICATE_SEQUENCE_NUMBER') {
       pending.isInDoubt = false;

@@ -11,7 +11,7 @@ import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
   ProduceAttempt,
   BatchProducerFields,
-  BatchDecision,
+  ProducedBatchDecision,
   ProduceResult,
   UnsettledBatch,
 } from '@relevo/client-core/partition-producer';
@@ -23,7 +23,7 @@ export interface ModelBatch {
   readonly recordCount: number;
 }
 
-export type Kind = BatchDecision<ModelBatch, ProduceResult>['kind'];
+export type Kind = ProducedBatchDecision<ModelBatch, ProduceResult>['kind'];
 type ModelAttempt = ProduceAttempt<ModelBatch, ProduceResult>;
 type PendingBatch = UnsettledBatch<ModelBatch, ProduceResult>;
 
@@ -109,7 +109,7 @@ export class ModelLeader {
     this.#follow(this.producer.answered(next.attempt, next.answer));
   }
 
-  #follow(decisions: readonly BatchDecision<ModelBatch, ProduceResult>[]): void {
+  #follow(decisions: readonly ProducedBatchDecision<ModelBatch, ProduceResult>[]): void {
     for (const { kind, pending } of decisions) {
       this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
       if (kind === 'retry' || kind === 'restart') continue;

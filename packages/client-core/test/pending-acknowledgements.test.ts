@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { GIVE_BACK_ACTION } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK_JOB_ACTION } from '@relevo/client-core/work/held-job';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { PendingAcknowledgements } from '@relevo/client-core/work/pending-acknowledgements';
 
@@ -34,7 +34,7 @@ function acknowledged(...offsets: number[]) {
     const job = { ...JOB, record: { ...RECORD, offset } };
     pending.add({
       job,
-      action: GIVE_BACK_ACTION,
+      action: GIVE_BACK_JOB_ACTION,
       done: (failure) => (outcomes[offset] = failure?.code ?? 'NONE'),
     });
   }

@@ -8,13 +8,13 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
-import { CallFailure } from '@relevo/client-connection/any-broker';
+import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker';
 import type { AnyBrokerAnswer } from '@relevo/client-connection/any-broker';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { Call } from './groups-admin.ts';
+import type { GroupsAdminRpcCall } from './groups-admin.ts';
 import { explainReadFailure } from './offset-lookup.ts';
 
 interface Deps {
@@ -39,7 +39,12 @@ export class AdminCalls {
   }
 
   /** Sends a call to any broker, without waiting for an active controller. */
-  readonly anywhere: Call = (method, request, what, { timeoutMs = TIMEOUT_MS, signal }) =>
+  readonly anywhere: GroupsAdminRpcCall = (
+    method,
+    request,
+    what,
+    { timeoutMs = TIMEOUT_MS, signal },
+  ) =>
     this.#deps.metadata.anyBroker.call(method, request, {
       what,
       timeoutMs,
@@ -83,7 +88,7 @@ export class AdminCalls {
       const options = { what, timeoutMs, attemptMs: ATTEMPT_MS, signal };
       return (await metadata.anyBroker.attempt(method, request, options)).response;
     } catch (thrown) {
-      if (!(thrown instanceof CallFailure)) throw thrown;
+      if (!(thrown instanceof AnyBrokerCallFailure)) throw thrown;
       const { error } = thrown;
       if (!(error instanceof RelevoError) || error.code !== 'TIMED_OUT')
         throw toRelevoError(what, error);
@@ -107,7 +112,7 @@ export class AdminCalls {
       const answer: AnyBrokerAnswer<Response> = await anyBroker.attempt(method, request, options);
       return answer.response;
     } catch (thrown) {
-      if (!(thrown instanceof CallFailure)) throw thrown;
+      if (!(thrown instanceof AnyBrokerCallFailure)) throw thrown;
       const { error, retriedBlindly } = thrown;
       if (retriedBlindly && error instanceof RpcError && error.code === doneBefore)
         return undefined;
@@ -116,7 +121,7 @@ export class AdminCalls {
   }
 }
 
-export function explainOldBroker(error: unknown, ability = 'move replicas'): never {
+export function throwIfBrokerTooOld(error: unknown, ability = 'move replicas'): never {
   const cause = error instanceof RelevoError ? error.cause : undefined;
   if (!(cause instanceof RpcError) || cause.status !== 'UNIMPLEMENTED') throw error;
   const message = `a broker runs a version that cannot ${ability}: upgrade all nodes first`;

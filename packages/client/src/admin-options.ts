@@ -175,7 +175,7 @@ export function checkNewTopic(options: NewTopic): void {
   checkedBoolean('validateOnly', validateOnly);
   checkedBoolean('ifNotExists', options.ifNotExists ?? false);
   checkFunction('onWarning', options.onWarning);
-  checkConfig('config', options.config);
+  checkTopicConfigOption('config', options.config);
   for (const replicas of checkedArray('assignment', options.assignment ?? [])) {
     checkNumbers('the replicas of a partition', replicas);
   }
@@ -186,7 +186,7 @@ export function checkConfigChange(options: ConfigChange): void {
   checkCallValues(options);
   checkTopicName(options.topic);
   checkFunction('onWarning', options.onWarning);
-  checkConfig('set', options.set);
+  checkTopicConfigOption('set', options.set);
   for (const name of checkedArray('unset', options.unset ?? [])) checkedString('a setting', name);
 }
 
@@ -207,7 +207,7 @@ export function checkRecordsDeletion(options: RecordsDeletion): void {
   if (before !== 'latest') checkedInteger('before', before, 0, Number.MAX_SAFE_INTEGER);
 }
 
-export function checkElection(options: ElectionRequest): void {
+export function checkLeaderElectionRequest(options: ElectionRequest): void {
   checkOptionNames('call of electLeaders', options, ELECTION);
   checkCallValues(options);
   if (options.topic !== undefined) checkTopicName(options.topic);
@@ -250,7 +250,7 @@ export function checkNumbers(name: string, numbers: readonly number[]): void {
     checkedInteger(`one of ${name}`, number, 0, INT32_MAX);
 }
 
-export function checkConfig(name: string, config: TopicConfig | undefined): void {
+export function checkTopicConfigOption(name: string, config: TopicConfig | undefined): void {
   if (config === undefined) return;
   // The entries of a Map are not properties, so they would be ignored silently.
   if (Object.prototype.toString.call(config) !== '[object Object]') {

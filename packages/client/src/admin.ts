@@ -14,13 +14,13 @@ import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import { checkedArray } from '@relevo/client-connection/options';
 import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
-import { AdminCalls, TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
+import { AdminCalls, TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
 import {
   checkBrokerId,
   checkAdminCallOptions,
   configMap,
   checkConfigChange,
-  checkElection,
+  checkLeaderElectionRequest,
   checkLogDirsQuery,
   checkNewTopic,
   checkNodeId,
@@ -56,7 +56,11 @@ import type {
 } from './admin-results.ts';
 import { BackupsAdmin } from './backups-admin.ts';
 import { BrokersAdmin } from './brokers-admin.ts';
-import { fetchBrokerSettings, checkSettingsChange, checkSettingsQuery } from './broker-settings.ts';
+import {
+  fetchBrokerSettings,
+  checkBrokerSettingsChange,
+  checkBrokerSettingsQuery,
+} from './broker-settings.ts';
 import type {
   BrokerSetting,
   BrokerSettingsChange,
@@ -156,9 +160,9 @@ export class Admin {
     const callsTo = (ability: string): ControllerCalls => ({
       ports: deps.ports,
       call: (...args) =>
-        this.#calls.call(...args).catch((error: unknown) => explainOldBroker(error, ability)),
+        this.#calls.call(...args).catch((error: unknown) => throwIfBrokerTooOld(error, ability)),
       read: (...args) =>
-        this.#calls.read(...args).catch((error: unknown) => explainOldBroker(error, ability)),
+        this.#calls.read(...args).catch((error: unknown) => throwIfBrokerTooOld(error, ability)),
     });
     this.backups = new BackupsAdmin(this.#calls, deps.ports);
     this.brokers = new BrokersAdmin(callsTo('move replicas'));
@@ -362,7 +366,7 @@ export class Admin {
   async describeBrokerSettings(
     options: BrokerSettingsQuery = {},
   ): Promise<readonly BrokerSetting[]> {
-    checkSettingsQuery(options);
+    checkBrokerSettingsQuery(options);
     const { broker, names = [], ...call } = options;
     if (broker !== undefined) {
       return fetchBrokerSettings(this.#deps.connections, await this.describeCluster(call), options);
@@ -379,7 +383,7 @@ export class Admin {
    * cluster-wide setting is given for a single broker.
    */
   async alterBrokerSettings(options: BrokerSettingsChange): Promise<void> {
-    checkSettingsChange(options);
+    checkBrokerSettingsChange(options);
     const { broker, unset = [], validateOnly = false } = options;
     const request = { brokerId: broker, set: configMap(options.set), unset, validateOnly };
     const what = `changing the settings of ${broker === undefined ? 'the cluster' : `broker ${broker}`}`;
@@ -434,7 +438,7 @@ export class Admin {
    * preferred replica already leads.
    */
   async electLeaders(options: ElectionRequest = {}): Promise<readonly ElectionOutcome[]> {
-    checkElection(options);
+    checkLeaderElectionRequest(options);
     const request = {
       topic: options.topic ?? '',
       partitions: options.partitions ?? [],
@@ -643,7 +647,7 @@ export class Admin {
   }
 }
 
-const explainNoUndo = (error: unknown): never => explainOldBroker(error, 'restore topics');
+const explainNoUndo = (error: unknown): never => throwIfBrokerTooOld(error, 'restore topics');
 
 const isGone = (view: TopicView | undefined, deletedId: string | undefined): boolean =>
   view === undefined || (deletedId !== undefined && view.topicId !== deletedId);

@@ -7,11 +7,11 @@ import type * as wire from '@relevo/rpc/gen/client/backups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { checkFunction, checkedBoolean, checkedString } from '@relevo/client-connection/options';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
-import { explainOldBroker } from './admin-calls.ts';
+import { throwIfBrokerTooOld } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
 import { checkAdminCallOptions, checkTopicName } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { Call } from './groups-admin.ts';
+import type { GroupsAdminRpcCall } from './groups-admin.ts';
 
 export type ArchiveStatus = wire.DescribeArchiveResponse;
 export type RestorePoint = wire.RestorePoint;
@@ -253,7 +253,7 @@ export class BackupsAdmin {
     return { ...answer, folder: answer.folder };
   }
 
-  readonly #call: Call = (method, request, what, options) => {
+  readonly #call: GroupsAdminRpcCall = (method, request, what, options) => {
     const within = { ...options, timeoutMs: options.timeoutMs ?? WORK_MS };
     return this.#calls.call(method, request, what, within, WORK_MS).catch(explainNoBackups);
   };
@@ -277,7 +277,7 @@ export class BackupsAdmin {
   }
 }
 
-const explainNoBackups = (error: unknown): never => explainOldBroker(error, 'make backups');
+const explainNoBackups = (error: unknown): never => throwIfBrokerTooOld(error, 'make backups');
 
 function checkRestore(
   method: string,

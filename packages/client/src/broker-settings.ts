@@ -3,7 +3,7 @@ import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { Connections } from '@relevo/client-connection/connections';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { checkedBoolean, checkedArray, checkedString } from '@relevo/client-connection/options';
-import { checkBrokerId, checkAdminCallOptions, checkConfig } from './admin-options.ts';
+import { checkBrokerId, checkAdminCallOptions, checkTopicConfigOption } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { DescribedCluster } from './admin-results.ts';
 
@@ -44,17 +44,17 @@ export interface BrokerSetting {
 
 const ANSWER_MS = 10_000;
 
-export function checkSettingsQuery(options: BrokerSettingsQuery): void {
+export function checkBrokerSettingsQuery(options: BrokerSettingsQuery): void {
   checkAdminCallOptions('call of describeBrokerSettings', options, { broker: true, names: true });
   if (options.broker !== undefined) checkBrokerId(options.broker);
   for (const name of checkedArray('names', options.names ?? [])) checkedString('a setting', name);
 }
 
-export function checkSettingsChange(options: BrokerSettingsChange): void {
+export function checkBrokerSettingsChange(options: BrokerSettingsChange): void {
   const names = { broker: true, set: true, unset: true, validateOnly: true } as const;
   checkAdminCallOptions('call of alterBrokerSettings', options, names);
   if (options.broker !== undefined) checkBrokerId(options.broker);
-  checkConfig('set', options.set);
+  checkTopicConfigOption('set', options.set);
   for (const name of checkedArray('unset', options.unset ?? [])) checkedString('a setting', name);
   checkedBoolean('validateOnly', options.validateOnly ?? false);
 }

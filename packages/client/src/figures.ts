@@ -40,7 +40,7 @@ export interface AcknowledgementTimes {
   readonly buckets: readonly { readonly upToMs: number; readonly count: number }[];
 }
 
-export class Figures {
+export class ClientMetricCounters {
   recordsAcknowledged = 0;
   bytesAcknowledged = 0;
   recordsFailed = 0;

@@ -138,7 +138,7 @@ export interface ResetOffset extends TopicPartition {
   readonly note: string;
 }
 
-export type Call = <Request, Response>(
+export type GroupsAdminRpcCall = <Request, Response>(
   method: Method<Request, Response, 'unary'>,
   request: Request,
   what: string,
@@ -150,9 +150,9 @@ type Methods = Pick<typeof GroupAdminService, 'listGroups' | 'deleteGroup' | 're
 
 export class GroupsAdmin {
   readonly #methods: Methods;
-  readonly #call: Call;
+  readonly #call: GroupsAdminRpcCall;
 
-  constructor(call: Call, methods: Methods = GroupAdminService) {
+  constructor(call: GroupsAdminRpcCall, methods: Methods = GroupAdminService) {
     this.#methods = methods;
     this.#call = call;
   }

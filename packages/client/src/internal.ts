@@ -52,9 +52,9 @@ export {
   estimateRecordSize,
 } from './producer/prepared-record.ts';
 export type { PreparedRecord } from './producer/prepared-record.ts';
-export { partDecoder, withoutSchemaIdHeaders } from './schemas/decoding.ts';
+export { keyOrValueDecoder, withoutSchemaIdHeaders } from './schemas/decoding.ts';
 export { appliedTransformsOf } from './schemas/forwarding.ts';
-export type { Readings } from './schemas/forwarding.ts';
+export type { SchemaTransformReadings } from './schemas/forwarding.ts';
 export {
   copyParseOrigin,
   memberOf,

@@ -4,7 +4,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
-import { CallFailure } from '@relevo/client-connection/any-broker';
+import { AnyBrokerCallFailure } from '@relevo/client-connection/any-broker';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { Connections } from '@relevo/client-connection/connections';
 import {
@@ -21,7 +21,7 @@ import {
   pollUntilDone,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
-import { TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
+import { TIMEOUT_MS, throwIfBrokerTooOld } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
@@ -179,7 +179,7 @@ export class MirrorsAdmin {
       .attempt(methods.describeMirrors, { name }, probe)
       .catch((thrown: unknown) =>
         explainNoMirrors(
-          toRelevoError(what, thrown instanceof CallFailure ? thrown.error : thrown),
+          toRelevoError(what, thrown instanceof AnyBrokerCallFailure ? thrown.error : thrown),
         ),
       );
     const end = deferred<RpcError | undefined>();
@@ -422,7 +422,7 @@ function withNotes(
   return { ...plan, warnings: [...new Set([...plan.warnings, ...notes])] };
 }
 
-const explainNoMirrors = (error: unknown): never => explainOldBroker(error, 'mirror topics');
+const explainNoMirrors = (error: unknown): never => throwIfBrokerTooOld(error, 'mirror topics');
 
 function requestOf<Fields extends object>(
   method: string,

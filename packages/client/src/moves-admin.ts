@@ -16,7 +16,7 @@ import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
 import { checkAdminCallOptions, checkNumbers, checkTopicName } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { Call } from './groups-admin.ts';
+import type { GroupsAdminRpcCall } from './groups-admin.ts';
 
 export type MovePlan = wire.MovePlan;
 export type PlannedMove = wire.PlannedMove;
@@ -75,8 +75,8 @@ export type MovesWait = ProgressOptions & Pick<MovesQuery, 'topics'>;
 export interface ControllerCalls {
   readonly ports: ClientPorts;
   /** Sends a request that modifies the cluster. It is retried, so it must be idempotent. */
-  readonly call: Call;
-  readonly read: Call;
+  readonly call: GroupsAdminRpcCall;
+  readonly read: GroupsAdminRpcCall;
 }
 
 const INT32_MAX = 2 ** 31 - 1;

@@ -1,5 +1,5 @@
 /** `admin.mqtt`: the MQTT clients of all brokers. */
-import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
+import { MQTT_CLIENTS_PER_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/domain/mqtt-clients';
 import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
 import { checkedString, checkedInteger } from '@relevo/client-connection/options';
@@ -31,7 +31,7 @@ export class MqttAdmin {
       after: true,
       limit: true,
     });
-    const { search = '', after = '', limit = MQTT_PAGE_DEFAULT } = options;
+    const { search = '', after = '', limit = MQTT_CLIENTS_PER_PAGE_DEFAULT } = options;
     if (search !== '') checkedString('search', search);
     if (after !== '') checkedString('after', after);
     checkedInteger('limit', limit, 1, MQTT_PAGE_MAX);

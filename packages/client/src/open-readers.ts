@@ -3,7 +3,7 @@ import type { Logger } from '@relevo/base/ports';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import { stoppedReaderProblem } from './health/failures.ts';
 import type { Activity, HealthProblem } from './health/health.ts';
-import type { UnregisterActivity } from './health/reporting.ts';
+import type { UnregisterHealthActivity } from './health/reporting.ts';
 
 interface Reader {
   close(): Promise<void>;
@@ -11,7 +11,7 @@ interface Reader {
   readonly closed?: Promise<void>;
 }
 
-export interface ReaderLabel {
+export interface ConsumerOrWorkerLabel {
   /** A human-readable name, for example `a worker of queue "mail"`. */
   readonly name: string;
   /** Whether this is a group consumer or a queue worker. Those must finish their current records when closed. */
@@ -22,9 +22,12 @@ export interface ReaderLabel {
 const MANY = 100;
 const FAILURES_KEPT_MAX = 100;
 
-export class OpenReaders {
+export class OpenConsumersAndWorkers {
   readonly #logger: Logger;
-  readonly #labels = new Map<Reader, ReaderLabel & { readonly activity: () => Activity }>();
+  readonly #labels = new Map<
+    Reader,
+    ConsumerOrWorkerLabel & { readonly activity: () => Activity }
+  >();
   /** The problem of each failed group consumer or worker, by name, until a new one with that name opens. */
   readonly #failures = new Map<string, HealthProblem>();
   /** Readers of libraries, which open and close on their own. */
@@ -35,12 +38,12 @@ export class OpenReaders {
     this.#logger = logger;
   }
 
-  get members(): readonly ReaderLabel[] {
+  get members(): readonly ConsumerOrWorkerLabel[] {
     return [...this.#labels.values()].filter(({ isMember }) => isMember);
   }
 
   /** Returns the health of all open consumers and workers, and of group members that an error has closed. */
-  activities(): (ReaderLabel & Activity)[] {
+  activities(): (ConsumerOrWorkerLabel & Activity)[] {
     const all = [...this.#labels.values()].map(({ activity, ...label }) => ({
       ...label,
       ...activity(),
@@ -56,7 +59,7 @@ export class OpenReaders {
     return this.#labels.get(reader)?.activity();
   }
 
-  add(reader: Reader, label: ReaderLabel, activity: () => Activity): void {
+  add(reader: Reader, label: ConsumerOrWorkerLabel, activity: () => Activity): void {
     this.#labels.set(reader, { ...label, activity });
     this.#failures.delete(label.name);
     if (this.#labels.size < this.#warnAt) return;
@@ -71,7 +74,7 @@ export class OpenReaders {
   }
 
   /** Adds a library's reader to `activities`, until the returned function is called. */
-  report(name: string, activity: () => Activity): UnregisterActivity {
+  report(name: string, activity: () => Activity): UnregisterHealthActivity {
     const entry = { name, activity };
     this.#reported.add(entry);
     this.#failures.delete(name);

@@ -22,20 +22,20 @@ import type { ClientLogger } from './client-logger.ts';
 import { Consumer } from './consumer/consumer.ts';
 import type { ConsumerDeps, OpenConsumer } from './consumer/consumer.ts';
 import type { ConsumerOptions, DefaultData } from './consumer/consumer-options.ts';
-import { Figures } from './figures.ts';
+import { ClientMetricCounters } from './figures.ts';
 import { GroupConsumer } from './group/group-consumer.ts';
 import type { GroupConsumerOptions } from './group/group-options.ts';
 import type { ClientMetrics } from './figures.ts';
 import { HealthCheck } from './health/health-check.ts';
 import type { Activity, Health, HealthOptions } from './health/health.ts';
 import type { MetricsRegistry } from './metric-family.ts';
-import { setActivityRegistrar } from './health/reporting.ts';
-import { OpenReaders } from './open-readers.ts';
-import type { ReaderLabel } from './open-readers.ts';
-import { setMemberFactory } from './processor/member-factory.ts';
+import { setHealthActivityRegistrar } from './health/reporting.ts';
+import { OpenConsumersAndWorkers } from './open-readers.ts';
+import type { ConsumerOrWorkerLabel } from './open-readers.ts';
+import { setTransactionalMemberFactory } from './processor/member-factory.ts';
 import { Processor } from './processor/processor.ts';
 import type {
-  GivenOptions,
+  GivenProcessorOptions,
   ProcessorHandler,
   ProcessorOptions,
   ProcessorSetup,
@@ -51,7 +51,7 @@ import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
 import type { DecoderOf } from './schemas/decoding.ts';
 import type {
-  IfSeveral,
+  IfSeveralTopics,
   TopicsConsumer,
   TopicsGroupConsumer,
   TopicsHandler,
@@ -66,7 +66,7 @@ import type {
   TypedProcessorSetup,
   TypedQueueOptions,
 } from './schemas/typed-options.ts';
-import { checkedSecurity } from './security/connection-options.ts';
+import { checkedConnectionSecurity } from './security/connection-options.ts';
 import type { SecurityOptions } from './security/connection-options.ts';
 import { Shutdown } from './shutdown.ts';
 import type { CloseOptions, CloseReport } from './shutdown.ts';
@@ -144,9 +144,9 @@ export class Relevo {
   readonly #metadata: Metadata;
   readonly #tracing: Tracing | undefined;
   readonly #producers: Producers;
-  readonly #readers: OpenReaders;
+  readonly #readers: OpenConsumersAndWorkers;
   readonly #consumers = new Map<OpenConsumer, () => Activity>();
-  readonly #figures = new Figures();
+  readonly #figures = new ClientMetricCounters();
   /** Removes the client from registries of metrics. */
   readonly #unregister: (() => void)[] = [];
   readonly #shutdown: Shutdown;
@@ -165,8 +165,8 @@ export class Relevo {
     this.#metadata = metadata;
     this.#tracing = tracing;
     this.#producers = new Producers(ports);
-    this.#readers = new OpenReaders(ports.logger);
-    setActivityRegistrar(this, (name, activity) => this.#readers.report(name, activity));
+    this.#readers = new OpenConsumersAndWorkers(ports.logger);
+    setHealthActivityRegistrar(this, (name, activity) => this.#readers.report(name, activity));
     this.#shutdown = new Shutdown({
       ports,
       readers: this.#readers,
@@ -182,7 +182,7 @@ export class Relevo {
     });
     this.admin = new Admin({ ports, metadata, connections });
     setClientPorts(this, ports);
-    setMemberFactory(this, (options) => {
+    setTransactionalMemberFactory(this, (options) => {
       const deps = this.#consumerDeps(() => member('an instance of group', options));
       return new TransactionalMember(options, { ...deps, admin: this.admin });
     });
@@ -198,7 +198,13 @@ export class Relevo {
     const { createClientPorts } = await import('./default-ports.ts');
     const { logger, logLevel } = options;
     return Relevo.over(
-      createClientPorts({ clientId, connectMs, logger, logLevel, ...checkedSecurity(options) }),
+      createClientPorts({
+        clientId,
+        connectMs,
+        logger,
+        logLevel,
+        ...checkedConnectionSecurity(options),
+      }),
       options,
     );
   }
@@ -261,7 +267,7 @@ export class Relevo {
   ): GroupConsumer<Key, Value>;
   /** Reads several topics from `defineTopic` in a group. Checking `record.topic` narrows the key and value types. */
   consumer<From extends Topic>(
-    options: TypedGroupOptions<From> & IfSeveral<From>,
+    options: TypedGroupOptions<From> & IfSeveralTopics<From>,
   ): TopicsGroupConsumer<From>;
   /** Reads topics from `defineTopic` in a group. Records are decoded with the topics' schemas. */
   consumer<From extends Topic>(
@@ -269,7 +275,7 @@ export class Relevo {
   ): GroupConsumer<TopicKey<From>, TopicValue<From>>;
   /** Reads several topics from `defineTopic`, without a group. */
   consumer<From extends Topic>(
-    options: TypedConsumerOptions<From> & IfSeveral<From>,
+    options: TypedConsumerOptions<From> & IfSeveralTopics<From>,
   ): TopicsConsumer<From>;
   /** Reads topics from `defineTopic`, without a group. */
   consumer<From extends Topic>(
@@ -290,7 +296,7 @@ export class Relevo {
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: Omit<TypedProcessorOptions<From, OutKey, OutValue>, 'handler'> & {
       readonly handler?: TopicsHandler<From, OutKey, OutValue>;
-    } & IfSeveral<From>,
+    } & IfSeveralTopics<From>,
   ): Processor<TopicsHandler<From, OutKey, OutValue>>;
   /** A processor of topics from `defineTopic`. Its handler can also send to such topics. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
@@ -312,7 +318,7 @@ export class Relevo {
     options: ProcessorOptions<Key, Value, OutKey, OutValue>,
   ): Processor;
   processor(given: object): Processor {
-    const [options, typed] = withTopicNames<GivenOptions>(given, this.#deps());
+    const [options, typed] = withTopicNames<GivenProcessorOptions>(given, this.#deps());
     // Keep records raw, with a `decode` function attached, because a dead letter needs the raw
     // bytes.
     const decoderOf: DecoderOf<object> | undefined =
@@ -330,7 +336,9 @@ export class Relevo {
   }
 
   /** A worker of several topics from `defineTopic`. Checking `job.topic` narrows the key and value types. */
-  queue<From extends Topic>(options: TypedQueueOptions<From> & IfSeveral<From>): TopicsQueue<From>;
+  queue<From extends Topic>(
+    options: TypedQueueOptions<From> & IfSeveralTopics<From>,
+  ): TopicsQueue<From>;
   /** A worker whose jobs are the records of topics from `defineTopic`. */
   queue<From extends Topic>(
     options: TypedQueueOptions<From>,
@@ -441,7 +449,9 @@ export class Relevo {
   }
 
   /** Builds a consumer's dependencies. `describe` is called later, to get the consumer's name for health reports. */
-  #consumerDeps(describe: () => ReaderLabel): ConsumerDeps & { readonly clientId: string } {
+  #consumerDeps(
+    describe: () => ConsumerOrWorkerLabel,
+  ): ConsumerDeps & { readonly clientId: string } {
     return {
       ...this.#deps(),
       onOpened: (consumer, activity) => {
@@ -477,14 +487,14 @@ const isOfGroup = <Key, Value>(
 ): options is GroupConsumerOptions<Key, Value> =>
   typeof options === 'object' && options !== null && 'group' in options;
 
-const member = (kind: string, { group }: { readonly group: string }): ReaderLabel => ({
+const member = (kind: string, { group }: { readonly group: string }): ConsumerOrWorkerLabel => ({
   name: `${kind} "${group}"`,
   isMember: true,
 });
 
 function labelOf<Key, Value>(
   options: ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>,
-): ReaderLabel {
+): ConsumerOrWorkerLabel {
   if (isOfGroup(options)) return member('a consumer of group', options);
   const topics = new Set(options.topics ?? options.partitions?.map(({ topic }) => topic));
   return { name: `a consumer of ${[...topics].join(', ')}`, isMember: false };

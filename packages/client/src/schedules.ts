@@ -1,9 +1,9 @@
 /** Schedules, by which the cluster writes a record at planned times: `producer.schedule` and `admin.schedules`. */
 import { utf8Encode } from '@relevo/base/bytes';
-import { timingWarning, withTimingWarning } from '@relevo/domain/mistaken-timing';
-import { CATCH_UPS, TICK_HEADERS } from '@relevo/domain/schedules';
-import type { CatchUp, Schedule, Timing } from '@relevo/domain/schedules';
-import type { FieldInput } from '@relevo/record/batch-builder';
+import { scheduleTimingWarning, withScheduleTimingWarning } from '@relevo/domain/mistaken-timing';
+import { SCHEDULE_CATCH_UP_POLICIES, SCHEDULE_TICK_HEADERS } from '@relevo/domain/schedules';
+import type { ScheduleCatchUpPolicy, Schedule, Timing } from '@relevo/domain/schedules';
+import type { RecordFieldInput } from '@relevo/record/batch-builder';
 import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
@@ -13,7 +13,7 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { AdminCalls, explainOldBroker } from './admin-calls.ts';
+import { AdminCalls, throwIfBrokerTooOld } from './admin-calls.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';
@@ -26,14 +26,15 @@ export interface ScheduleOptions extends Timing, AdminCallOptions {
   /** Identifies the schedule within its topic: 1 to 200 letters, digits and `. _ : -`. */
   readonly name: string;
   /** Which ticks are still written when they are over a minute late, as after an outage. Default: latest. */
-  readonly catchUp?: CatchUp | undefined;
+  readonly catchUp?: ScheduleCatchUpPolicy | undefined;
 }
 
 /** Returns the schedule that has written a record or job, and its planned time. Undefined for other records. */
 export function tickOf(
   record: Parameters<typeof stringHeaders>[0],
 ): { readonly schedule: string; readonly plannedMs: number } | undefined {
-  const { [TICK_HEADERS.schedule]: schedule, [TICK_HEADERS.time]: time } = stringHeaders(record);
+  const { [SCHEDULE_TICK_HEADERS.schedule]: schedule, [SCHEDULE_TICK_HEADERS.time]: time } =
+    stringHeaders(record);
   return schedule && time ? { schedule, plannedMs: Number(time) } : undefined;
 }
 
@@ -61,7 +62,7 @@ export async function declareSchedule<Key, Value>(
   if (everyMs !== undefined) checkedInteger('everyMs', everyMs, 1_000, 366 * DAY_MS);
   if (cron !== undefined) checkedString('cron', cron);
   if (timeZone !== undefined) checkedString('timeZone', timeZone);
-  checkedChoice('catchUp', catchUp, CATCH_UPS);
+  checkedChoice('catchUp', catchUp, SCHEDULE_CATCH_UP_POLICIES);
   const record = prepare();
   if (record.choose !== undefined)
     throw new RelevoError('INVALID_ARGUMENT', `${what}: use a producer without a partitioner`);
@@ -81,8 +82,8 @@ export async function declareSchedule<Key, Value>(
   };
   const declared = await new AdminCalls(deps)
     .call(SchedulesService.declareSchedule, request, what, call)
-    .catch((error: unknown) => explainOldBroker(error, 'run schedules'));
-  const warning = timingWarning(options);
+    .catch((error: unknown) => throwIfBrokerTooOld(error, 'run schedules'));
+  const warning = scheduleTimingWarning(options);
   if (warning !== undefined)
     deps.ports.logger.warn(warning, { topic: record.topic, schedule: name });
   return declared;
@@ -104,7 +105,7 @@ export class SchedulesAdmin {
     const topic = options.topic === undefined ? '' : checkedString('topic', options.topic);
     const method = SchedulesService.listSchedules;
     const { schedules } = await this.#calls.read(method, { topic }, 'listing schedules', options);
-    return (schedules as readonly Schedule[]).map(withTimingWarning);
+    return (schedules as readonly Schedule[]).map(withScheduleTimingWarning);
   }
 
   /** Resolves to false if the schedule was gone already. A tick that is being written may still arrive. */
@@ -123,5 +124,5 @@ export class SchedulesAdmin {
   }
 }
 
-const bytesOf = (field: FieldInput): Uint8Array | undefined =>
+const bytesOf = (field: RecordFieldInput): Uint8Array | undefined =>
   typeof field === 'string' ? utf8Encode(field) : (field ?? undefined);

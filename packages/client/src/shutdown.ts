@@ -9,10 +9,10 @@ import {
   checkOptionNames,
   checkedNumber,
 } from '@relevo/client-connection/options';
-import { isDoneBefore, onAbort } from '@relevo/client-connection/waiting';
+import { isDoneBeforeAbort, onAbort } from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from './close-deadline.ts';
 import type { CloseDeadline } from './close-deadline.ts';
-import type { OpenReaders } from './open-readers.ts';
+import type { OpenConsumersAndWorkers } from './open-readers.ts';
 import type { UnsentRecords } from './producer/producer-options.ts';
 import type { Producers } from './producer/producers.ts';
 
@@ -37,7 +37,7 @@ export interface CloseReport {
 
 interface ShutdownDeps {
   readonly ports: Pick<ClientPorts, 'timers' | 'logger'>;
-  readonly readers: OpenReaders;
+  readonly readers: OpenConsumersAndWorkers;
   readonly producers: Producers;
   readonly disconnect: () => void;
 }
@@ -105,12 +105,12 @@ export class Shutdown {
       ),
     );
     // Close group members first, because their running handlers may still use other consumers.
-    await isDoneBefore(passed, readers.close({ onlyMembers: handlersMs !== undefined }));
-    await isDoneBefore(passed, Promise.all([producers.finish(), readers.close()]));
+    await isDoneBeforeAbort(passed, readers.close({ onlyMembers: handlersMs !== undefined }));
+    await isDoneBeforeAbort(passed, Promise.all([producers.finish(), readers.close()]));
     const report = { unsent: producers.unsent(), unfinished: this.#unfinished };
     if (report.unsent.length + report.unfinished.length > 0)
       ports.logger.warn('the client was closed before all its work was done', report);
-    await isDoneBefore(passed, producers.close());
+    await isDoneBeforeAbort(passed, producers.close());
     disconnect();
     this.#cleanUp();
     return report;

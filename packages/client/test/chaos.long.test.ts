@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest';
 import type { RelevoError, Relevo } from '@relevo/client';
 import type { ErrorCode } from '@relevo/base/errors';
-import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
+import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
 import { World } from '@relevo/simulation/world';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { ModelCluster } from './model-cluster.ts';
@@ -171,7 +171,7 @@ async function run(
   seed: number,
   deliveryTimeoutMs: number,
 ): Promise<{ acked: number; all: number }> {
-  const profile = { ...DEFAULT_LINK, meanMs: 1, tailChance: 0.01, breakChance: 0.0005 };
+  const profile = { ...DEFAULT_NETWORK_LINK, meanMs: 1, tailChance: 0.01, breakChance: 0.0005 };
   const world = new World({ seed, limitMs: 300_000, network: { profile } });
   return world.run(async () => {
     const cluster = new ModelCluster(world);

@@ -1,6 +1,6 @@
 /** The log of a partition in the model cluster. */
 import { leaderEpoch, offset } from '@relevo/base/ids';
-import { patchBatch, readBatchHeader } from '@relevo/record/batch-header';
+import { patchBaseOffsetAndEpoch, readBatchHeader } from '@relevo/record/batch-header';
 import type { EpochEnd, FetchPartition } from '@relevo/rpc/gen/client/fetch';
 
 export interface ModelPartition {
@@ -23,7 +23,7 @@ interface ProducerEntry {
 
 export function append(model: ModelPartition, batch: Uint8Array): number {
   const baseOffset = model.endOffset;
-  patchBatch(batch, 0, {
+  patchBaseOffsetAndEpoch(batch, 0, {
     baseOffset: offset(baseOffset),
     leaderEpoch: leaderEpoch(model.leaderEpoch),
   });

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import type { BrokerId, LeaderEpoch, PartitionEpoch } from '@relevo/base/ids';
 import type { Clock, Random } from '@relevo/base/ports';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
-import { STICKY_MAX_MS, StickyPartitioner } from '../src/producer/partitioner.ts';
+import { STICKY_PARTITION_MAX_MS, StickyPartitioner } from '../src/producer/partitioner.ts';
 
 const BATCH_BYTES = 1_000;
 
@@ -75,7 +75,7 @@ describe('records without a key', () => {
     const { choice, pass } = sticky(3);
     const view = topic([1, 2, 3]);
     expect(choice.get(view)).toBe(0);
-    pass(STICKY_MAX_MS - 1);
+    pass(STICKY_PARTITION_MAX_MS - 1);
     choice.sealed(0, 10);
     expect(choice.get(view)).toBe(0);
     pass(1);

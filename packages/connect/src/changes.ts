@@ -2,10 +2,10 @@
 import type { ClientLogger } from '@relevo/client';
 import type { SinkRecord } from './connector.ts';
 import { RefusedError } from './errors.ts';
-import { UNAVAILABLE, isToastPlaceholder } from './unavailable.ts';
+import { DEBEZIUM_UNAVAILABLE_VALUE, isToastPlaceholder } from './unavailable.ts';
 import { decode, isObject, jsonOf } from './values.ts';
 
-export { UNAVAILABLE };
+export { DEBEZIUM_UNAVAILABLE_VALUE };
 
 export type OnTruncate = 'refuse' | 'apply' | 'ignore';
 
@@ -148,7 +148,11 @@ export class EarlierKeys {
       this.#logger.warn(`${STAND_IN}, or deleted rows stay`, { key: columns.join(', ') });
     }
     const old = new Map(Object.entries(isObject(before) ? before : {}));
-    if (columns.every((name) => (old.get(name) ?? UNAVAILABLE) !== UNAVAILABLE))
+    if (
+      columns.every(
+        (name) => (old.get(name) ?? DEBEZIUM_UNAVAILABLE_VALUE) !== DEBEZIUM_UNAVAILABLE_VALUE,
+      )
+    )
       return Object.fromEntries(columns.map((name) => [name, old.get(name)]));
     return this.#warn(
       columns,

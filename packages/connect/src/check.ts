@@ -2,25 +2,29 @@
 import { once } from 'node:events';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { Relevo, RightPattern } from '@relevo/client';
-import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import {
+  PIPELINE_GROUP_SUFFIX,
+  PIPELINE_POSITIONS_SUFFIX,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
+} from '@relevo/domain/pipeline-status';
 import type { SinkRecord } from './connector.ts';
 import { RefusedError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';
-import type { Data } from './pipeline/user-code.ts';
+import type { PipelineKeyOrValue } from './pipeline/user-code.ts';
 import { bufferOf, textOf } from './values.ts';
 import { readPositions } from './read-positions.ts';
 import { readTopic } from './read-topic.ts';
 import {
-  STANDBY_MESSAGE,
+  WORKER_STANDBY_MESSAGE,
   unreadableStatusWarning,
   inspectDatabase,
   readPipelineState,
-  reviewTargets,
+  reviewPipelineTargets,
 } from './targets/review.ts';
 import { RecordConverter } from './worker/conversion.ts';
 import { SourceEncoder } from './worker/schemas.ts';
 import { withRecordDefaults } from './worker/source-output.ts';
-import { Transformer } from './worker/transformer.ts';
+import { PipelineTransformer } from './worker/transformer.ts';
 
 const STEP_MS = 60_000;
 
@@ -99,7 +103,7 @@ class PipelineCheck {
   async readSourcePositions(signal: AbortSignal): Promise<Map<string, unknown> | undefined> {
     const { id } = this.#pipeline;
     try {
-      if (!(await this.#topics()).has(id + POSITIONS_SUFFIX)) return new Map();
+      if (!(await this.#topics()).has(id + PIPELINE_POSITIONS_SUFFIX)) return new Map();
       return await readPositions(this.#relevo, id, signal);
     } catch (error) {
       return this.note(
@@ -117,15 +121,15 @@ class PipelineCheck {
     );
     if (known === undefined) return;
     const found = isReached ? await inspectDatabase(pipeline, signal) : undefined;
-    const { refusal, warning, mustStandBy } = reviewTargets(pipeline, known, found);
+    const { refusal, warning, mustStandBy } = reviewPipelineTargets(pipeline, known, found);
     if (refusal !== undefined) return this.note('failed', refusal);
     if (warning !== undefined) this.note('warning', warning);
-    if (mustStandBy) this.note('warning', STANDBY_MESSAGE);
+    if (mustStandBy) this.note('warning', WORKER_STANDBY_MESSAGE);
     if (known.isHidden) this.note('warning', unreadableStatusWarning(pipeline));
   }
 
   async sampleSource(pipeline: SourcePipeline, count: number, signal: AbortSignal): Promise<void> {
-    const [{ connector }, transformer] = [pipeline, Transformer.of(pipeline, signal)];
+    const [{ connector }, transformer] = [pipeline, PipelineTransformer.of(pipeline, signal)];
     const results = [];
     for (const record of (await connector.sample?.(count, signal)) ?? []) {
       try {
@@ -176,18 +180,19 @@ class PipelineCheck {
     const pipeline = this.#pipeline;
     const { id, deadLetterTopic } = pipeline;
     const existing = await this.#topics();
-    const consume = pipeline.direction === 'sink' ? pipeline.topics : [id + POSITIONS_SUFFIX];
+    const consume =
+      pipeline.direction === 'sink' ? pipeline.topics : [id + PIPELINE_POSITIONS_SUFFIX];
     const outputs =
       pipeline.direction === 'sink'
         ? []
         : [...consume, pipeline.topic, ...this.sample.map(({ topic }) => topic)];
-    const status = id + STATUS_SUFFIX;
+    const status = id + PIPELINE_STATUS_TOPIC_SUFFIX;
     const produce = [...new Set([status, deadLetterTopic, ...outputs])].filter(
       (topic) => topic !== undefined,
     );
     for (const topic of consume.filter((each) => !existing.has(each) && !produce.includes(each)))
       this.note('warning', `the topic "${topic}" does not exist yet, or you may not see it`);
-    const group = id + GROUP_SUFFIX;
+    const group = id + PIPELINE_GROUP_SUFFIX;
     const { user, mode, rights } = await this.#relevo.admin.security.why({
       consume: [...consume, status],
       produce,
@@ -220,8 +225,16 @@ class PipelineCheck {
     return new Set((await this.#relevo.admin.listTopics()).map(({ topic }) => topic));
   }
 
-  #show({ topic, key, value }: { topic: string; key: Data; value: Data }): void {
-    const text = (data: Data): string | null =>
+  #show({
+    topic,
+    key,
+    value,
+  }: {
+    topic: string;
+    key: PipelineKeyOrValue;
+    value: PipelineKeyOrValue;
+  }): void {
+    const text = (data: PipelineKeyOrValue): string | null =>
       data === null
         ? null
         : this.#pipeline.logger.describe(

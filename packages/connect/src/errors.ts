@@ -18,4 +18,4 @@ export const isRefusal = (error: unknown): boolean =>
   error instanceof Error && error.name === 'RefusedError';
 
 /** The HTTP statuses with which a service asks for patience. They say nothing about the record. */
-export const BUSY_STATUSES: ReadonlySet<unknown> = new Set([429, 503]);
+export const HTTP_BUSY_STATUSES: ReadonlySet<unknown> = new Set([429, 503]);

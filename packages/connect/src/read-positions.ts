@@ -1,6 +1,6 @@
 /** Reads a source's committed positions, without joining its group. */
 import type { Relevo } from '@relevo/client';
-import { POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { PIPELINE_POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { readTopic } from './read-topic.ts';
 import { undefinedIfNotFound } from './status.ts';
 import { SourcePositions } from './worker/source-positions.ts';
@@ -12,7 +12,7 @@ export async function readPositions(
 ): Promise<Map<string, unknown>> {
   const positions = new SourcePositions();
   try {
-    for await (const records of readTopic(relevo, pipelineId + POSITIONS_SUFFIX, signal))
+    for await (const records of readTopic(relevo, pipelineId + PIPELINE_POSITIONS_SUFFIX, signal))
       for (const record of records) positions.apply(record);
   } catch (error) {
     undefinedIfNotFound(error);

@@ -1,6 +1,6 @@
 /** Reads a topic or an offset range directly, without joining a consumer group. */
 import type { Relevo } from '@relevo/client';
-import { checkPosition, timelineIdsOf } from '@relevo/domain/timeline';
+import { checkTimelinePosition, timelineIdsOf } from '@relevo/domain/timeline';
 import type { DeliveredRange, SinkRecord } from './connector.ts';
 
 /** Reads all records that the topic has now. */
@@ -34,7 +34,7 @@ export async function partitionRangesOf(
     const from = starts.find((start) => start.partition === partition)?.offset ?? 0;
     const timelineEnds = new Map<string, number>();
     for (const id of timelineIdsOf(history)) {
-      const checked = checkPosition(history, { id, partition, offset: Infinity });
+      const checked = checkTimelinePosition(history, { id, partition, offset: Infinity });
       timelineEnds.set(id, checked.kind === 'forked' ? checked.resumeAt : Infinity);
     }
     return { topic, topicId: history.timeline.id, partition, from, until, timelineEnds };

@@ -1,6 +1,10 @@
 /** Deletes a pipeline's stored progress, so that it starts over. The data that it has already written is kept. */
 import type { Relevo } from '@relevo/client';
-import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import {
+  PIPELINE_GROUP_SUFFIX,
+  PIPELINE_POSITIONS_SUFFIX,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
+} from '@relevo/domain/pipeline-status';
 import { timelineIdsOf } from '@relevo/domain/timeline';
 import { FatalError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
@@ -8,7 +12,7 @@ import { readPositions } from './read-positions.ts';
 import { undefinedIfNotFound } from './status.ts';
 import { inspectDatabase, readPipelineState } from './targets/review.ts';
 import { databaseOf, builtInTargetsOf } from './targets/pipeline-targets.ts';
-import type { ResetPlan } from './targets/targets.ts';
+import type { PipelineResetPlan } from './targets/targets.ts';
 
 const LOOK_UP_MS = 60_000;
 
@@ -28,8 +32,11 @@ export async function resetPipeline(
 ): Promise<string[]> {
   const { admin } = relevo;
   const { id, direction, connector, logger } = pipeline;
-  const group = id + GROUP_SUFFIX;
-  const topics = [...(direction === 'source' ? [id + POSITIONS_SUFFIX] : []), id + STATUS_SUFFIX];
+  const group = id + PIPELINE_GROUP_SUFFIX;
+  const topics = [
+    ...(direction === 'source' ? [id + PIPELINE_POSITIONS_SUFFIX] : []),
+    id + PIPELINE_STATUS_TOPIC_SUFFIX,
+  ];
   try {
     const described = await admin.describeGroup(group).catch(undefinedIfNotFound);
     if (described !== undefined && described.members.length > 0)
@@ -54,7 +61,7 @@ async function planOf(
   relevo: Relevo,
   pipeline: Pipeline,
   dropUnrecorded: boolean,
-): Promise<ResetPlan> {
+): Promise<PipelineResetPlan> {
   const { id, kind, connector } = pipeline;
   const signal = AbortSignal.timeout(LOOK_UP_MS);
   const targeted = builtInTargetsOf(pipeline);

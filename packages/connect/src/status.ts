@@ -1,7 +1,11 @@
 /** What the cluster knows about a pipeline. */
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { GROUP_SUFFIX, STATUS_SUFFIX, pipelineStatus } from '@relevo/domain/pipeline-status';
+import {
+  PIPELINE_GROUP_SUFFIX,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
+  pipelineStatus,
+} from '@relevo/domain/pipeline-status';
 import type { PipelineStatus } from '@relevo/domain/pipeline-status';
 import { readTopic } from './read-topic.ts';
 
@@ -9,12 +13,18 @@ import { readTopic } from './read-topic.ts';
 export async function describePipeline(relevo: Relevo, id: string): Promise<PipelineStatus> {
   const latest = new Map<string, string>();
   try {
-    for await (const records of readTopic(relevo, id + STATUS_SUFFIX, AbortSignal.timeout(60_000)))
+    for await (const records of readTopic(
+      relevo,
+      id + PIPELINE_STATUS_TOPIC_SUFFIX,
+      AbortSignal.timeout(60_000),
+    ))
       for (const { key, value } of records) latest.set(String(key), String(value));
   } catch (error) {
     undefinedIfNotFound(error);
   }
-  const group = await relevo.admin.describeGroup(id + GROUP_SUFFIX).catch(undefinedIfNotFound);
+  const group = await relevo.admin
+    .describeGroup(id + PIPELINE_GROUP_SUFFIX)
+    .catch(undefinedIfNotFound);
   return pipelineStatus(id, latest.values(), group);
 }
 

@@ -18,14 +18,14 @@ export const CONFLICT_TIMEOUT_SETTING: z.ZodType<number> = durationSetting.defau
 /** A row breaks a constraint because another row exists or is missing. Later records may resolve that. */
 export class ConflictError extends RefusedError {}
 
-export interface TableOptions {
+export interface TableSinkOptions {
   readonly onTruncate: OnTruncate;
   readonly hasTablePerTopic?: boolean;
   readonly conflictTimeoutMs?: number;
 }
 
 export interface TableSink<Row extends Change = Change> extends Sink<Row> {
-  readonly tableOptions: TableOptions;
+  readonly tableOptions: TableSinkOptions;
   open(partition: SinkPartition): Promise<TableWriter<Row>>;
 }
 
@@ -37,7 +37,7 @@ export type PartitionOffsets = ReadonlyMap<number, number>;
 export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row> {
   readonly offset: number;
   /** Holds records that violate a unique index or foreign key, for a later retry. Only some targets need it. */
-  readonly deferred?: DeferredStore<Row> | undefined;
+  readonly deferred?: DeferredRecordStore<Row> | undefined;
   storedOffsets(): Promise<PartitionOffsets>;
   /**
    * Empties the table, drops the records that await a retry, and sets all partitions' offsets. That
@@ -46,19 +46,19 @@ export interface TableWriter<Row extends Change = Change> extends SinkWriter<Row
   truncate(offsets: PartitionOffsets): Promise<boolean>;
 }
 
-export interface StoredRecord {
+export interface StoredDeferredRecord {
   /** A random id, which is new each time that the record is set aside for a retry. */
   readonly id: string;
   readonly bytes: Buffer;
 }
 
 /** The records of one key that were set aside after a constraint violation, oldest first. */
-export interface DeferredGroup<Row = Change> {
+export interface DeferredKeyRecords<Row = Change> {
   readonly ids: readonly string[];
   readonly rows: readonly Row[];
 }
 
-export interface ApplyOptions {
+export interface TableApplyOptions {
   /** Whether to clear the rows' old unique values first, so that two rows can swap their values. */
   readonly vacate: boolean;
   /** When to stop trying rows one by one, in `performance.now()` time. Rows not tried by then count as failed. */
@@ -66,14 +66,18 @@ export interface ApplyOptions {
 }
 
 /** Stores, in the target database, a topic's records that violate a constraint for now. Each write is atomic. */
-export interface DeferredStore<Row = Change> {
+export interface DeferredRecordStore<Row = Change> {
   /** The batch size, in distinct keys, for retrying records that violated a constraint. */
   readonly chunkKeys: number;
   ids(): Promise<string[]>;
-  read(ids: readonly string[]): Promise<StoredRecord[]>;
+  read(ids: readonly string[]): Promise<StoredDeferredRecord[]>;
   /** Returns an id for each row. Two rows get the same id if the target considers their keys equal. */
   identify(rows: readonly Row[]): Promise<unknown[]>;
-  write(rows: readonly Row[], deferred: readonly StoredRecord[], nextOffset: number): Promise<void>;
+  write(
+    rows: readonly Row[],
+    deferred: readonly StoredDeferredRecord[],
+    nextOffset: number,
+  ): Promise<void>;
   /**
    * Retries stored records, grouped by key: writes their rows to the table and removes them from
    * this store, atomically. Returns an error for each rejected group, by index; if there are any,
@@ -81,7 +85,7 @@ export interface DeferredStore<Row = Change> {
    * records.
    */
   apply(
-    groups: readonly DeferredGroup<Row>[],
-    options: ApplyOptions,
+    groups: readonly DeferredKeyRecords<Row>[],
+    options: TableApplyOptions,
   ): Promise<ReadonlyMap<number, unknown> | undefined>;
 }

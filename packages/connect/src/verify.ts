@@ -1,7 +1,7 @@
 /** Implements `relevo connect verify`: gives the connector the topics' records, and counts the differences found. */
 import { stringHeaders } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
+import { PIPELINE_GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { DeliveredRange, SinkRecord, Verification } from './connector.ts';
 import { FatalError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
@@ -71,7 +71,7 @@ async function verifySink(
   verification: Verification,
 ): Promise<void> {
   const { signal } = verification;
-  const { partitions } = await relevo.admin.describeGroup(pipeline.id + GROUP_SUFFIX);
+  const { partitions } = await relevo.admin.describeGroup(pipeline.id + PIPELINE_GROUP_SUFFIX);
   const ranges = (
     await Promise.all(pipeline.topics.map((topic) => partitionRangesOf(relevo, topic)))
   )

@@ -1,4 +1,4 @@
-import { CanonicalIds } from '../src/connectors/mongodb/canonical-ids.ts';
+import { CanonicalMongoIds } from '../src/connectors/mongodb/canonical-ids.ts';
 import { expect, test } from 'vitest';
 
 const long = (digits) => `{"$numberLong":"${digits}"}`;
@@ -18,9 +18,10 @@ test.each([
   [['"a07"', '"a7"'], { numericOrdering: true }],
 ])('%j have one text, whichever comes first, also after a restart', (equal, collation?) => {
   for (const first of equal) {
-    const ids = new CanonicalIds({}, collation);
+    const ids = new CanonicalMongoIds({}, collation);
     const text = ids.of(first);
-    for (const id of equal) expect(new CanonicalIds(ids.numberTypes, collation).of(id)).toBe(text);
+    for (const id of equal)
+      expect(new CanonicalMongoIds(ids.numberTypes, collation).of(id)).toBe(text);
   }
 });
 
@@ -30,6 +31,6 @@ test.each([
   [['1.0', '1e+21', '5e-324']],
   [['"1.0"', '"A\\"1"', '{"$date":{"$numberLong":"-1"}}', '3', '{"1.0":"B"}']],
 ])('%j stay as they are, so their partitions are those of their keys', (given) => {
-  const ids = new CanonicalIds();
+  const ids = new CanonicalMongoIds();
   expect(given.map((id) => ids.of(id))).toEqual(given);
 });

@@ -1,4 +1,4 @@
-import { UNAVAILABLE, keyOf, rowOf } from '../src/changes.ts';
+import { DEBEZIUM_UNAVAILABLE_VALUE, keyOf, rowOf } from '../src/changes.ts';
 import { RefusedError } from '../src/errors.ts';
 import { decode, encode, jsonOf, parseJson } from '../src/values.ts';
 import fc from 'fast-check';
@@ -50,7 +50,7 @@ test.each([
   ],
   [
     'an update without its large value',
-    change('u', { id: 1, note: null, text: UNAVAILABLE }),
+    change('u', { id: 1, note: null, text: DEBEZIUM_UNAVAILABLE_VALUE }),
     { id: 1, note: null },
   ],
   ['a deletion', change('d', null), null],

@@ -1,4 +1,7 @@
-import { GROUP_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import {
+  PIPELINE_GROUP_SUFFIX,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
+} from '@relevo/domain/pipeline-status';
 import type { VNode } from 'preact';
 import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
 import { setBrokerUrls } from './api/brokers.ts';
@@ -9,25 +12,25 @@ import { OutageContext, useQuery } from './api/use-query.ts';
 import { Page } from './components/layout.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from './components/states.tsx';
 import { usePath } from './lib/router.ts';
-import { Shell } from './shell.tsx';
-import { Cluster } from './views/cluster/cluster.tsx';
-import { Group } from './views/groups/group.tsx';
-import { Groups } from './views/groups/groups.tsx';
+import { ConsoleShell } from './shell.tsx';
+import { ClusterPage } from './views/cluster/cluster.tsx';
+import { GroupPage } from './views/groups/group.tsx';
+import { GroupsPage } from './views/groups/groups.tsx';
 import { Login } from './views/login.tsx';
 import { MqttClient } from './views/mqtt/client.tsx';
 import { MqttClients } from './views/mqtt/clients.tsx';
-import { Operations } from './views/operations/operations.tsx';
-import { Pipeline } from './views/pipelines/pipeline.tsx';
+import { OperationsPage } from './views/operations/operations.tsx';
+import { PipelinePage } from './views/pipelines/pipeline.tsx';
 import { Pipelines } from './views/pipelines/pipelines.tsx';
-import { Queue } from './views/queues/queue.tsx';
+import { QueuePage } from './views/queues/queue.tsx';
 import { Queues } from './views/queues/queues.tsx';
-import { Subject } from './views/registry/subject.tsx';
-import { Subjects } from './views/registry/subjects.tsx';
-import { Security } from './views/security/security.tsx';
-import { Application } from './views/streams/application.tsx';
-import { Applications } from './views/streams/applications.tsx';
+import { SchemaSubjectPage } from './views/registry/subject.tsx';
+import { SchemaSubjectsPage } from './views/registry/subjects.tsx';
+import { SecurityPage } from './views/security/security.tsx';
+import { StreamApplicationPage } from './views/streams/application.tsx';
+import { StreamApplicationsPage } from './views/streams/applications.tsx';
 import { RecordTrace } from './views/topics/record-trace.tsx';
-import { Topic } from './views/topics/topic.tsx';
+import { TopicPage } from './views/topics/topic.tsx';
 import { Topics } from './views/topics/topics.tsx';
 import { Transactions } from './views/transactions/transactions.tsx';
 
@@ -55,14 +58,14 @@ export function App(): VNode {
     // If another cluster answers at the same address, the key closes the dialog that was opened for the first.
     <SessionContext.Provider key={session.clusterId} value={session}>
       <OutageContext.Provider value={heartbeat.error}>
-        <Shell session={session} isConnected={heartbeat.error === undefined}>
+        <ConsoleShell session={session} isConnected={heartbeat.error === undefined}>
           <View
             key={path
               .slice(0, path[0] === 'operations' || path[0] === 'security' ? 1 : 2)
               .join('/')}
             path={path}
           />
-        </Shell>
+        </ConsoleShell>
       </OutageContext.Provider>
     </SessionContext.Provider>
   );
@@ -84,14 +87,14 @@ function View({
   switch (section) {
     case undefined:
       return (
-        <WhenLoaded query={seesCluster}>{(may) => (may ? <Cluster /> : <Topics />)}</WhenLoaded>
+        <WhenLoaded query={seesCluster}>{(may) => (may ? <ClusterPage /> : <Topics />)}</WhenLoaded>
       );
     case 'topics':
       if (name === undefined) return <Topics />;
       if (offset === undefined)
         return (
           <RequireRight right={topicRight('describe', name)}>
-            <Topic name={name} tab={tab} />
+            <TopicPage name={name} tab={tab} />
           </RequireRight>
         );
       return (
@@ -101,34 +104,34 @@ function View({
       );
     // The page's path is /registry, because the Schema Registry API uses /schemas and /subjects.
     case 'registry':
-      return name === undefined ? <Subjects /> : <Subject name={name} />;
+      return name === undefined ? <SchemaSubjectsPage /> : <SchemaSubjectPage name={name} />;
     case 'groups':
-      if (name === undefined) return <Groups />;
+      if (name === undefined) return <GroupsPage />;
       return (
         <RequireRight right={groupRight('describe', name)}>
-          <Group name={name} tab={tab} />
+          <GroupPage name={name} tab={tab} />
         </RequireRight>
       );
     case 'queues':
       if (name === undefined) return <Queues />;
       return (
         <RequireRight right={groupRight('describe', name)}>
-          <Queue name={name} tab={tab} />
+          <QueuePage name={name} tab={tab} />
         </RequireRight>
       );
     case 'streams':
-      if (name === undefined) return <Applications />;
+      if (name === undefined) return <StreamApplicationsPage />;
       return (
         <RequireRight right={groupRight('describe', name)}>
-          <Application id={name} tab={tab} />
+          <StreamApplicationPage id={name} tab={tab} />
         </RequireRight>
       );
     case 'pipelines':
       if (name === undefined) return <Pipelines />;
       return (
-        <RequireRight right={groupRight('describe', name + GROUP_SUFFIX)}>
-          <RequireRight right={topicRight('read', name + STATUS_SUFFIX)}>
-            <Pipeline id={name} />
+        <RequireRight right={groupRight('describe', name + PIPELINE_GROUP_SUFFIX)}>
+          <RequireRight right={topicRight('read', name + PIPELINE_STATUS_TOPIC_SUFFIX)}>
+            <PipelinePage id={name} />
           </RequireRight>
         </RequireRight>
       );
@@ -141,9 +144,9 @@ function View({
         </RequireRight>
       );
     case 'operations':
-      return <Operations tab={name} />;
+      return <OperationsPage tab={name} />;
     case 'security':
-      return <Security tab={name} />;
+      return <SecurityPage tab={name} />;
     default:
       return (
         <Page title="Not found">

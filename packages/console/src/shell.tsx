@@ -10,7 +10,7 @@ import type { ChildrenProps } from './components/layout.tsx';
 import { usePath } from './lib/router.ts';
 import { toggleTheme } from './lib/theme.ts';
 
-export function Shell({
+export function ConsoleShell({
   session,
   isConnected,
   children,

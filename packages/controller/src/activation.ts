@@ -6,22 +6,31 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { Activate, ClusterDefaults, Decision, EmptyAnswer } from './commands.ts';
+import type {
+  ActivateControllerCommand,
+  ClusterDefaults,
+  ControllerDecision,
+  EmptyAnswer,
+} from './commands.ts';
 import { changePartition, brokerConditionsOf, electionRulesOf } from './leaders/elections.ts';
-import { levelRecords } from './cluster/feature-commands.ts';
-import { METADATA_VERSION, MOVES_LEVEL, UNDO_LEVEL } from './cluster/features.ts';
-import { isNeverLed } from './image.ts';
+import { featureLevelUpgradeRecords } from './cluster/feature-commands.ts';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  TOPIC_UNDELETE_FEATURE_LEVEL,
+} from './cluster/features.ts';
+import { hasNeverHadLeader } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import type { MetadataRecord } from './records.ts';
 import { sweepPartitions } from './sweep.ts';
 import type { PartitionSweep } from './sweep.ts';
 
-export function* decideActivation(
+export function* decideControllerActivation(
   image: ClusterImage,
-  command: Activate,
+  command: ActivateControllerCommand,
   defaults: ClusterDefaults,
-): PartitionSweep<Decision<EmptyAnswer>> {
+): PartitionSweep<ControllerDecision<EmptyAnswer>> {
   const records: MetadataRecord[] = [];
   if (image.clusterId === undefined) {
     records.push({ kind: 'clusterIdentity', clusterId: command.clusterId });
@@ -36,13 +45,13 @@ export function* decideActivation(
   // cluster has no older nodes to ask. After --force-new-cluster, the leader epoch records below
   // cannot be written without the feature level.
   const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
-  if (startsAnew) records.push(...levelRecords(image, command.features ?? new Map()));
+  if (startsAnew) records.push(...featureLevelUpgradeRecords(image, command.features ?? new Map()));
   const firstLevel =
     image.clusterId === undefined ? (command.features?.get(METADATA_VERSION) ?? 0) : 0;
-  if (firstLevel >= MOVES_LEVEL) {
+  if (firstLevel >= REPLICA_MOVES_FEATURE_LEVEL) {
     records.push({ kind: 'balancerChange', ...image.balancer, isAutoByDefault: true });
   }
-  if (firstLevel >= UNDO_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
+  if (firstLevel >= TOPIC_UNDELETE_FEATURE_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
   const conditions = brokerConditionsOf(image);
   if (command.mayLackEpochs !== true) {
     yield* sweepPartitions(
@@ -58,7 +67,7 @@ export function* decideActivation(
   for (const topic of image.storedTopics.values()) {
     const rules = electionRulesOf(image, topic.config, defaults.topic);
     topic.partitions.forEach((partition, number) => {
-      if (isNeverLed(partition)) return;
+      if (hasNeverHadLeader(partition)) return;
       const change = changePartition({
         topicId: topic.id,
         partition: number,

@@ -16,14 +16,19 @@ import type { Actor } from '@relevo/base/rights';
 import type { Timeline } from '@relevo/domain/timeline';
 import type { FeatureLevels, SupportedFeatures } from './cluster/features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
-import type { AlterMirror, CommitCheckpoints } from './mirrors/mirror-changes.ts';
-import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from './parts/archive.ts';
+import type { AlterMirror, CommitMirrorCheckpoints } from './mirrors/mirror-changes.ts';
+import type {
+  ArchiveChange,
+  ArchivePointer,
+  RestorePointChange,
+  ArchivePointerChange,
+} from './parts/archive.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
-import type { Degradation, ListenerAddress } from './parts/brokers.ts';
+import type { SlowBrokerDegradation, ListenerAddress } from './parts/brokers.ts';
 import type { SecurityChange } from './parts/security.ts';
-import type { LastRun } from './parts/expiry.ts';
+import type { ClusterLastRunRecord } from './parts/expiry.ts';
 import type { MetadataRecord } from './records.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
 import type { TopicSettings } from './settings/topic-config.ts';
@@ -48,7 +53,7 @@ export interface ClusterDefaults {
   readonly at?: (image: BrokerSettingsState) => ClusterDefaults;
 }
 
-export interface Decision<Response> {
+export interface ControllerDecision<Response> {
   /**
    * The records to write to the metadata log. They may be split over several log entries, so they
    * must be ordered such that the metadata is valid after each record.
@@ -69,7 +74,7 @@ export interface Decision<Response> {
  * The first command of a newly active controller. It sets the id of a new cluster, and completes
  * any leader elections that the previous controller left unfinished.
  */
-export interface Activate {
+export interface ActivateControllerCommand {
   readonly kind: 'activate';
   readonly clusterId: string;
   /**
@@ -95,7 +100,7 @@ export interface NoteClusterRunning {
   readonly wallMs: number;
   readonly pauseMs: number;
   /** What this node has noted in memory. It counts while the metadata has no record. */
-  readonly unrecorded: LastRun | undefined;
+  readonly unrecorded: ClusterLastRunRecord | undefined;
 }
 
 export interface RegisterBroker {
@@ -164,7 +169,7 @@ export interface RemoveBroker {
 export interface DegradeBroker {
   readonly kind: 'degradeBroker';
   readonly brokerId: BrokerId;
-  readonly degradation: Degradation | undefined;
+  readonly degradation: SlowBrokerDegradation | undefined;
   /**
    * True if the controller itself issued the command, and not an operator. An automatic command
    * never overrides an operator's choice, and never marks a broker as degraded while another broker
@@ -241,17 +246,17 @@ export interface DeleteTopic {
  * Identifies one deletion of a topic. The time is needed because a topic can be deleted, restored
  * and deleted again: a delayed request to undo or purge the first deletion must then be refused.
  */
-export interface DeletionRef {
+export interface TopicDeletionRef {
   readonly topicId: Uuid;
   readonly deletedMs: number;
 }
 
-export interface RestoreTopic extends DeletionRef {
+export interface RestoreTopic extends TopicDeletionRef {
   readonly kind: 'restoreTopic';
   readonly name: string;
 }
 
-export interface PurgeTopic extends DeletionRef {
+export interface PurgeTopic extends TopicDeletionRef {
   readonly kind: 'purgeTopic';
 }
 
@@ -306,7 +311,7 @@ export interface PartitionProposal {
  * The result of one proposed in-sync set. Results come in the order of the proposals. After an
  * error, the leader finds the partition's current state in the metadata.
  */
-export interface PartitionOutcome {
+export interface IsrProposalOutcome {
   readonly error: ErrorCode;
   readonly isr: readonly BrokerId[];
   readonly elr: readonly BrokerId[];
@@ -315,11 +320,11 @@ export interface PartitionOutcome {
 }
 
 export interface AlterPartitionsAnswer {
-  readonly partitions: readonly PartitionOutcome[];
+  readonly partitions: readonly IsrProposalOutcome[];
 }
 
 /** A broker reports which of its replicas cannot be used, and which can be used again. */
-export interface ReportReplicas extends BrokerIdAndEpoch {
+export interface ReportOfflineReplicas extends BrokerIdAndEpoch {
   readonly kind: 'reportReplicas';
   readonly replicas: readonly {
     readonly topicId: Uuid;
@@ -335,7 +340,7 @@ export interface ReportReplicas extends BrokerIdAndEpoch {
   }[];
 }
 
-export interface ReportReplicasAnswer {
+export interface ReportOfflineReplicasAnswer {
   /** Number of partitions that changed. */
   readonly changed: number;
 }
@@ -436,12 +441,12 @@ export interface ElectPreferredAnswer {
 /**
  * Moves leadership back to the preferred replicas of these partitions, if that is still possible.
  */
-export interface HandBack {
+export interface HandBackLeadership {
   readonly kind: 'handBack';
   readonly partitions: readonly { readonly topicId: Uuid; readonly partition: number }[];
 }
 
-export interface HandBackAnswer {
+export interface HandBackLeadershipAnswer {
   readonly moved: number;
 }
 
@@ -511,7 +516,7 @@ export interface AlterSecurity {
   readonly records: readonly SecurityChange[];
 }
 
-export interface ClaimChange {
+export interface ClaimAdminChange {
   readonly kind: 'claimChange';
   readonly subjects: readonly string[];
   /** A hash of the admin change's content. Two changes with equal hashes do the same, and so never conflict. */
@@ -523,7 +528,7 @@ export interface ClaimChange {
   readonly after: number;
 }
 
-export interface ClaimChangeAnswer {
+export interface ClaimAdminChangeAnswer {
   /** The sequence number of the admin change that conflicts with this one; 0 if there is no conflict. */
   readonly conflict: number;
   /** The sequence number given to this admin change or, after a conflict, that of the latest accepted change. */
@@ -536,15 +541,15 @@ export type ArchiveScope = Pick<ArchiveChange, 'generation' | 'round'>;
  * A leader's request to update its partition's pointer: the metadata entry that says which records
  * are in the object store. See archive.proto.
  */
-export interface PointerProposal extends Omit<PointerChange, 'kind'> {
+export interface ArchivePointerProposal extends Omit<ArchivePointerChange, 'kind'> {
   readonly leaderEpoch: number;
   readonly generation: string;
   readonly round: number | undefined;
 }
 
-export interface CommitPointers {
+export interface CommitArchivePointers {
   readonly kind: 'commitPointers';
-  readonly proposals: readonly PointerProposal[];
+  readonly proposals: readonly ArchivePointerProposal[];
 }
 
 export interface ChangeArchive {
@@ -554,12 +559,12 @@ export interface ChangeArchive {
    * last saw them. The command is refused if either has changed.
    */
   readonly scope: ArchiveScope | undefined;
-  readonly record: ArchiveChange | PointChange;
+  readonly record: ArchiveChange | RestorePointChange;
   /** Allows resetting the object store's metadata even if that loses records that exist only in tiered storage. */
   readonly dropsRemoteParts?: boolean;
 }
 
-export interface TopicFromPoint {
+export interface TopicFromRestorePoint {
   readonly source: LiveTopic;
   readonly topicId: Uuid;
   readonly name: string;
@@ -571,7 +576,7 @@ export interface TopicFromPoint {
 export interface RestoreFromPoint {
   readonly kind: 'restoreFromPoint';
   readonly scope: ArchiveScope;
-  readonly topics: readonly TopicFromPoint[];
+  readonly topics: readonly TopicFromRestorePoint[];
   /**
    * What a restore of the whole cluster needs, such as the metadata at the restore point. Undefined
    * if only `topics` are restored.
@@ -589,15 +594,17 @@ export interface RestoreFromPoint {
 export type EmptyAnswer = Readonly<Record<never, never>>;
 
 /** Builds the result of a controller command that writes `records` atomically, and has an empty response. */
-export const decisionOf = (records: readonly MetadataRecord[]): Decision<EmptyAnswer> => ({
+export const decisionOf = (
+  records: readonly MetadataRecord[],
+): ControllerDecision<EmptyAnswer> => ({
   records,
   atomic: true,
   response: {},
 });
 
 /** All commands with their answers. */
-export interface Commands {
-  readonly activate: { command: Activate; answer: EmptyAnswer };
+export interface ControllerCommands {
+  readonly activate: { command: ActivateControllerCommand; answer: EmptyAnswer };
   readonly finalizeFeatures: { command: FinalizeFeatures; answer: BrokerStateAnswer };
   readonly noteRun: { command: NoteClusterRunning; answer: EmptyAnswer };
   readonly registerBroker: { command: RegisterBroker; answer: RegisterBrokerAnswer };
@@ -611,7 +618,7 @@ export interface Commands {
   readonly alterBalancer: { command: AlterBalancer; answer: EmptyAnswer };
   readonly createTopic: { command: CreateTopic; answer: CreateTopicAnswer };
   readonly restoreTopic: { command: RestoreTopic; answer: EmptyAnswer };
-  readonly commitPointers: { command: CommitPointers; answer: EmptyAnswer };
+  readonly commitPointers: { command: CommitArchivePointers; answer: EmptyAnswer };
   readonly changeArchive: { command: ChangeArchive; answer: EmptyAnswer };
   readonly restoreFromPoint: { command: RestoreFromPoint; answer: EmptyAnswer };
   readonly purgeTopic: { command: PurgeTopic; answer: EmptyAnswer };
@@ -626,17 +633,17 @@ export interface Commands {
     answer: SchemaChangeAnswer;
   };
   readonly alterMirror: { command: AlterMirror; answer: EmptyAnswer };
-  readonly commitCheckpoints: { command: CommitCheckpoints; answer: EmptyAnswer };
-  readonly claimChange: { command: ClaimChange; answer: ClaimChangeAnswer };
+  readonly commitCheckpoints: { command: CommitMirrorCheckpoints; answer: EmptyAnswer };
+  readonly claimChange: { command: ClaimAdminChange; answer: ClaimAdminChangeAnswer };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
-  readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
+  readonly reportReplicas: { command: ReportOfflineReplicas; answer: ReportOfflineReplicasAnswer };
   readonly alterMoves: { command: AlterMoves; answer: AlterMovesAnswer };
   readonly setReplicationFactor: {
     command: SetReplicationFactor;
     answer: SetReplicationFactorAnswer;
   };
   readonly electPreferred: { command: ElectPreferred; answer: ElectPreferredAnswer };
-  readonly handBack: { command: HandBack; answer: HandBackAnswer };
+  readonly handBack: { command: HandBackLeadership; answer: HandBackLeadershipAnswer };
   readonly electFirst: { command: ElectFirstLeaders; answer: ElectFirstLeadersAnswer };
   readonly allocateProducerIds: {
     command: AllocateProducerIds;
@@ -644,6 +651,6 @@ export interface Commands {
   };
 }
 
-export type CommandKind = keyof Commands;
-export type CommandOf<Kind extends CommandKind> = Commands[Kind]['command'];
-export type AnswerOf<Kind extends CommandKind> = Commands[Kind]['answer'];
+export type CommandKind = keyof ControllerCommands;
+export type CommandOf<Kind extends CommandKind> = ControllerCommands[Kind]['command'];
+export type ControllerAnswerOf<Kind extends CommandKind> = ControllerCommands[Kind]['answer'];

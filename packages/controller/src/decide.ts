@@ -3,33 +3,42 @@
  * metadata records to write and the response, or throws an `ApiError`. It is a pure function.
  * Timeouts are tracked elsewhere (`sessions.ts`, `hand-back.ts`), and arrive here as commands.
  */
-import { decideActivation } from './activation.ts';
-import { decideChangeArchive, decideCommitPointers } from './archive/archive-commands.ts';
+import { decideControllerActivation } from './activation.ts';
+import { decideChangeArchive, decideCommitArchivePointers } from './archive/archive-commands.ts';
 import {
   decideAlterBalancer,
   decideDecommission,
-  decideRetirement,
+  decideBrokerRetirement,
 } from './balancer/decommission.ts';
 import {
   decideFence,
-  decideRegistration,
-  decideShutdown,
+  decideBrokerRegistration,
+  decideBrokerShutdown,
   decideUnfence,
 } from './brokers/broker-commands.ts';
-import type { AnswerOf, ClusterDefaults, CommandKind, CommandOf, Decision } from './commands.ts';
-import { decideRemoval } from './brokers/broker-removal.ts';
+import type {
+  ControllerAnswerOf,
+  ClusterDefaults,
+  CommandKind,
+  CommandOf,
+  ControllerDecision,
+} from './commands.ts';
+import { decideBrokerRemoval } from './brokers/broker-removal.ts';
 import { decideAlterBrokerSettings } from './settings/broker-setting-commands.ts';
-import { decideClaim } from './cluster/claims.ts';
+import { decideAdminChangeClaim } from './cluster/claims.ts';
 import { decideDegradation } from './brokers/degradation.ts';
 import { decideNoteClusterRunning } from './cluster/expiry-pause.ts';
 import { decideFinalizeFeatures } from './cluster/feature-commands.ts';
 import { decideElectFirstLeaders } from './leaders/first-elections.ts';
 import { decideAlterGroupConfig } from './settings/group-commands.ts';
 import type { ClusterImage } from './image.ts';
-import { decideElectPreferred, decideHandBack } from './leaders/leader-commands.ts';
-import { decideAlterMirror, decideCommitCheckpoints } from './mirrors/mirror-commands.ts';
+import { decideElectPreferred, decideHandBackLeadership } from './leaders/leader-commands.ts';
+import { decideAlterMirror, decideCommitMirrorCheckpoints } from './mirrors/mirror-commands.ts';
 import { decideAlterMoves } from './moves/move-commands.ts';
-import { decideAlterPartitions, decideReportReplicas } from './leaders/partition-commands.ts';
+import {
+  decideAlterPartitions,
+  decideReportOfflineReplicas,
+} from './leaders/partition-commands.ts';
 import { decideAllocateProducerIds } from './cluster/producer-id-commands.ts';
 import { decideSetReplicationFactor } from './moves/replication-factor.ts';
 import { decideRestoreFromPoint } from './archive/restore-commands.ts';
@@ -49,44 +58,46 @@ type Deciders = {
     image: ClusterImage,
     command: CommandOf<Kind>,
     defaults: ClusterDefaults,
-  ) => Decision<AnswerOf<Kind>> | PartitionSweep<Decision<AnswerOf<Kind>>>;
+  ) =>
+    | ControllerDecision<ControllerAnswerOf<Kind>>
+    | PartitionSweep<ControllerDecision<ControllerAnswerOf<Kind>>>;
 };
 
 const DECIDERS: Deciders = {
-  activate: decideActivation,
+  activate: decideControllerActivation,
   finalizeFeatures: decideFinalizeFeatures,
   noteRun: decideNoteClusterRunning,
-  registerBroker: decideRegistration,
+  registerBroker: decideBrokerRegistration,
   fenceBrokers: decideFence,
   unfenceBroker: decideUnfence,
-  shutDownBroker: decideShutdown,
+  shutDownBroker: decideBrokerShutdown,
   degradeBroker: decideDegradation,
-  removeBroker: decideRemoval,
+  removeBroker: decideBrokerRemoval,
   decommissionBroker: decideDecommission,
-  retireBroker: decideRetirement,
+  retireBroker: decideBrokerRetirement,
   alterBalancer: decideAlterBalancer,
   createTopic: decideCreateTopic,
   deleteTopic: decideDeleteTopic,
   restoreTopic: decideRestoreTopic,
   purgeTopic: decidePurgeTopic,
-  commitPointers: decideCommitPointers,
+  commitPointers: decideCommitArchivePointers,
   changeArchive: decideChangeArchive,
   restoreFromPoint: decideRestoreFromPoint,
   alterMirror: decideAlterMirror,
-  commitCheckpoints: decideCommitCheckpoints,
+  commitCheckpoints: decideCommitMirrorCheckpoints,
   createPartitions: decideCreatePartitions,
   alterTopicConfig: decideAlterTopicConfig,
   alterGroupConfig: decideAlterGroupConfig,
   alterBrokerSettings: decideAlterBrokerSettings,
   alterSecurity: decideAlterSecurity,
   alterSchemas: decideAlterSchemas,
-  claimChange: decideClaim,
+  claimChange: decideAdminChangeClaim,
   alterPartitions: decideAlterPartitions,
-  reportReplicas: decideReportReplicas,
+  reportReplicas: decideReportOfflineReplicas,
   alterMoves: decideAlterMoves,
   setReplicationFactor: decideSetReplicationFactor,
   electPreferred: decideElectPreferred,
-  handBack: decideHandBack,
+  handBack: decideHandBackLeadership,
   electFirst: decideElectFirstLeaders,
   allocateProducerIds: decideAllocateProducerIds,
 };
@@ -99,8 +110,8 @@ export function decide<Kind extends CommandKind>(
   image: ClusterImage,
   command: CommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
-): Decision<AnswerOf<Kind>> {
-  const slices = decideInSlices<Kind>(image, command, defaults);
+): ControllerDecision<ControllerAnswerOf<Kind>> {
+  const slices = decideCommandInSlices<Kind>(image, command, defaults);
   for (;;) {
     const next = slices.next();
     if (next.done === true) return next.value;
@@ -108,13 +119,17 @@ export function decide<Kind extends CommandKind>(
 }
 
 /** Like `decide`, but pauses while it visits many partitions; see `sweep.ts`. */
-export function* decideInSlices<Kind extends CommandKind>(
+export function* decideCommandInSlices<Kind extends CommandKind>(
   image: ClusterImage,
   command: CommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
-): PartitionSweep<Decision<AnswerOf<Kind>>> {
-  const decided: Decision<AnswerOf<Kind>> | PartitionSweep<Decision<AnswerOf<Kind>>> = DECIDERS[
-    command.kind
-  ](image, command, defaults.at?.(image) ?? defaults);
+): PartitionSweep<ControllerDecision<ControllerAnswerOf<Kind>>> {
+  const decided:
+    | ControllerDecision<ControllerAnswerOf<Kind>>
+    | PartitionSweep<ControllerDecision<ControllerAnswerOf<Kind>>> = DECIDERS[command.kind](
+    image,
+    command,
+    defaults.at?.(image) ?? defaults,
+  );
   return 'records' in decided ? decided : yield* decided;
 }

@@ -7,7 +7,7 @@ import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import type { BrokerImage } from './parts/brokers.ts';
 import type { PartitionImage } from './parts/partitions.ts';
 import type { HiddenTopic, LiveTopic, StoredTopic } from './metadata/topic-image.ts';
-import { FIELDS } from './records.ts';
+import { CLUSTER_METADATA_FIELDS } from './records.ts';
 import type { MetadataState } from './records.ts';
 
 export type { BrokerImage, HiddenTopic, LiveTopic, PartitionImage, StoredTopic };
@@ -27,11 +27,13 @@ export interface ClusterImage extends MetadataState {
 export const EMPTY_IMAGE = {
   index: logIndex(0),
   term: term(0),
-  ...Object.fromEntries(Object.entries(FIELDS).map(([name, { empty }]) => [name, empty])),
+  ...Object.fromEntries(
+    Object.entries(CLUSTER_METADATA_FIELDS).map(([name, { empty }]) => [name, empty]),
+  ),
 } as ClusterImage;
 
 /** Whether the partition has never had a leader. One that has lost its leader has a leader epoch above 0. */
-export const isNeverLed = ({ leader, leaderEpoch }: PartitionImage): boolean =>
+export const hasNeverHadLeader = ({ leader, leaderEpoch }: PartitionImage): boolean =>
   leader === NO_BROKER && leaderEpoch === 0;
 
 /** The replica that normally leads. */
@@ -42,7 +44,7 @@ export function preferredLeader(partition: PartitionImage): BrokerId {
 }
 
 /** True if the broker can become leader and join in-sync sets. */
-export function isEligible(image: ClusterImage, id: BrokerId): boolean {
+export function isBrokerEligibleToLead(image: ClusterImage, id: BrokerId): boolean {
   const broker = image.brokers.get(id);
   return broker !== undefined && !broker.fenced && !broker.shuttingDown;
 }

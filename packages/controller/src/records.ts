@@ -6,17 +6,17 @@
  * This file lists the parts of the metadata. Each part defines its own records (`parts/part.ts`).
  */
 import { APPLIED_CHANGE_FIELDS, APPLIED_CHANGE_RECORDS } from './parts/applied-changes.ts';
-import type { AppliedChange, AppliedChangesState } from './parts/applied-changes.ts';
+import type { AppliedSecurityChange, AppliedChangesState } from './parts/applied-changes.ts';
 import { ARCHIVE_FIELDS, ARCHIVE_RECORDS } from './parts/archive.ts';
-import type { ArchiveRecord, ArchiveState } from './parts/archive.ts';
+import type { ArchiveMetadataRecord, ArchiveState } from './parts/archive.ts';
 import { BALANCER_FIELDS, BALANCER_RECORDS } from './parts/balancer.ts';
 import type { BalancerRecord, BalancerState } from './parts/balancer.ts';
 import { BROKER_SETTING_FIELDS, BROKER_SETTING_RECORDS } from './parts/broker-settings.ts';
 import type { BrokerSettingRecord, BrokerSettingsState } from './parts/broker-settings.ts';
 import { BROKER_FIELDS, BROKER_RECORDS } from './parts/brokers.ts';
 import type { BrokerRecord, BrokersState } from './parts/brokers.ts';
-import { CLAIM_FIELDS, CLAIM_RECORDS } from './parts/claims.ts';
-import type { ChangeClaim, ClaimsState } from './parts/claims.ts';
+import { ADMIN_CLAIM_FIELDS, ADMIN_CLAIM_RECORDS } from './parts/claims.ts';
+import type { AdminChangeClaimRecord, AdminClaimsState } from './parts/claims.ts';
 import { CLUSTER_FIELDS, CLUSTER_RECORDS } from './parts/cluster.ts';
 import type { ClusterRecord, ClusterState } from './parts/cluster.ts';
 import { COUNTER_FIELDS, COUNTER_RECORDS } from './parts/counters.ts';
@@ -24,20 +24,20 @@ import type { CounterRecord, CountersState } from './parts/counters.ts';
 import { DELETED_USER_FIELDS, DELETED_USER_RECORDS } from './parts/deleted-users.ts';
 import type { DeletedUsersState, UserDeletion } from './parts/deleted-users.ts';
 import { EXPIRY_FIELDS, EXPIRY_RECORDS } from './parts/expiry.ts';
-import type { ExpiryState, LastRun } from './parts/expiry.ts';
+import type { ExpiryPauseState, ClusterLastRunRecord } from './parts/expiry.ts';
 import { GROUP_FIELDS, GROUP_RECORDS } from './parts/groups.ts';
 import type { GroupRecord, GroupsState } from './parts/groups.ts';
 import { MIRROR_FIELDS, MIRROR_RECORDS } from './parts/mirrors.ts';
 import type { MirrorRecord, MirrorsState } from './parts/mirrors.ts';
-import type { Draft, FieldDefinitions, RecordDefinition } from './parts/part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinition } from './parts/part.ts';
 import { PARTITION_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
-import { SCHEMA_FIELDS, SCHEMA_RECORDS } from './parts/schemas.ts';
+import { SCHEMA_METADATA_FIELDS, SCHEMA_METADATA_RECORDS } from './parts/schemas.ts';
 import type { SchemaRecord, SchemasState } from './parts/schemas.ts';
-import { SECURITY_FIELDS, SECURITY_RECORDS } from './parts/security.ts';
+import { SECURITY_METADATA_FIELDS, SECURITY_METADATA_RECORDS } from './parts/security.ts';
 import type { SecurityRecord, SecurityState } from './parts/security.ts';
-import { TOPIC_FIELDS, TOPIC_RECORDS } from './parts/topics.ts';
-import type { TopicRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
+import { TOPIC_METADATA_FIELDS, TOPIC_METADATA_RECORDS } from './parts/topics.ts';
+import type { TopicMetadataRecord, TopicsDraft, TopicsState } from './parts/topics.ts';
 
 export type MetadataState = ClusterState &
   CountersState &
@@ -51,8 +51,8 @@ export type MetadataState = ClusterState &
   SchemasState &
   SecurityState &
   DeletedUsersState &
-  ClaimsState &
-  ExpiryState &
+  AdminClaimsState &
+  ExpiryPauseState &
   AppliedChangesState;
 
 export type MetadataRecord =
@@ -61,63 +61,66 @@ export type MetadataRecord =
   | BrokerRecord
   | BalancerRecord
   | BrokerSettingRecord
-  | TopicRecord
+  | TopicMetadataRecord
   | PartitionRecord
-  | ArchiveRecord
+  | ArchiveMetadataRecord
   | MirrorRecord
   | GroupRecord
   | SchemaRecord
   | UserDeletion
   | SecurityRecord
-  | ChangeClaim
-  | LastRun
-  | AppliedChange;
+  | AdminChangeClaimRecord
+  | ClusterLastRunRecord
+  | AppliedSecurityChange;
 
 /**
  * The definitions of all fields of the cluster metadata, in the order in which snapshots store
  * them. Dependencies come first: for example, brokers come before the topics that have replicas on
  * them.
  */
-export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
+export const CLUSTER_METADATA_FIELDS: MetadataFieldDefinitions<MetadataState, MetadataRecord> = {
   ...CLUSTER_FIELDS,
   ...COUNTER_FIELDS,
   ...BROKER_FIELDS,
   ...BROKER_SETTING_FIELDS,
   ...BALANCER_FIELDS,
-  ...TOPIC_FIELDS,
+  ...TOPIC_METADATA_FIELDS,
   ...ARCHIVE_FIELDS,
   ...MIRROR_FIELDS,
   ...GROUP_FIELDS,
-  ...SCHEMA_FIELDS,
+  ...SCHEMA_METADATA_FIELDS,
   ...DELETED_USER_FIELDS,
-  ...SECURITY_FIELDS,
-  ...CLAIM_FIELDS,
+  ...SECURITY_METADATA_FIELDS,
+  ...ADMIN_CLAIM_FIELDS,
   ...EXPIRY_FIELDS,
   ...APPLIED_CHANGE_FIELDS,
 };
 
-const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
+const RECORDS: { readonly [Kind in MetadataRecordKind]: DefinitionOf<Kind> } = {
   ...CLUSTER_RECORDS,
   ...COUNTER_RECORDS,
   ...BROKER_RECORDS,
   ...BROKER_SETTING_RECORDS,
   ...BALANCER_RECORDS,
-  ...TOPIC_RECORDS,
+  ...TOPIC_METADATA_RECORDS,
   ...PARTITION_RECORDS,
   ...ARCHIVE_RECORDS,
   ...MIRROR_RECORDS,
   ...GROUP_RECORDS,
-  ...SCHEMA_RECORDS,
+  ...SCHEMA_METADATA_RECORDS,
   ...DELETED_USER_RECORDS,
-  ...SECURITY_RECORDS,
-  ...CLAIM_RECORDS,
+  ...SECURITY_METADATA_RECORDS,
+  ...ADMIN_CLAIM_RECORDS,
   ...EXPIRY_RECORDS,
   ...APPLIED_CHANGE_RECORDS,
 };
 
-export type RecordKind = MetadataRecord['kind'];
-export type RecordOf<Kind extends RecordKind> = Extract<MetadataRecord, { kind: Kind }>;
-type DefinitionOf<Kind extends RecordKind> = RecordDefinition<RecordOf<Kind>, MetadataDraft>;
+export type MetadataRecordKind = MetadataRecord['kind'];
+export type RecordOf<Kind extends MetadataRecordKind> = Extract<MetadataRecord, { kind: Kind }>;
+type DefinitionOf<Kind extends MetadataRecordKind> = MetadataRecordDefinition<
+  RecordOf<Kind>,
+  MetadataDraft
+>;
 
 /**
  * A mutable working copy of the cluster metadata, to which metadata records are applied. Topics
@@ -127,9 +130,10 @@ export interface MetadataDraft extends Draft<Omit<MetadataState, keyof TopicsSta
   readonly topics: TopicsDraft;
 }
 
-export const definitionOf = <Kind extends RecordKind>(kind: Kind): DefinitionOf<Kind> =>
-  RECORDS[kind];
+export const metadataRecordDefinitionOf = <Kind extends MetadataRecordKind>(
+  kind: Kind,
+): DefinitionOf<Kind> => RECORDS[kind];
 
 /** Checks a metadata record's fields, without looking at the cluster's state. Returns the problem, if any. */
-export const validateRecord = (record: MetadataRecord): string | undefined =>
-  definitionOf(record.kind).validate(record);
+export const validateMetadataRecord = (record: MetadataRecord): string | undefined =>
+  metadataRecordDefinitionOf(record.kind).validate(record);

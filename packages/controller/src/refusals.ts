@@ -5,7 +5,7 @@ import { closestSpelling } from '@relevo/base/closest-spelling';
 import type { ClusterImage, LiveTopic } from './image.ts';
 
 /** Throws unless the broker is currently registered with the given broker epoch. */
-export function checkBroker(
+export function checkBrokerRegistration(
   image: ClusterImage,
   { brokerId, brokerEpoch }: { readonly brokerId: BrokerId; readonly brokerEpoch: BrokerEpoch },
 ): void {

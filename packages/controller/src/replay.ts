@@ -1,7 +1,7 @@
 /**
  * Replay applies records to an image and reports what changed.
  *
- * An `ImageDelta` takes the records of one or more log entries; `parts/` defines what each record
+ * An `ClusterImageDelta` takes the records of one or more log entries; `parts/` defines what each record
  * does. The delta lists the changed brokers, topics and partitions, so that followers of the log can
  * act on exactly these.
  *
@@ -14,9 +14,9 @@ import { EMPTY_IMAGE } from './image.ts';
 import type { BrokerImage, ClusterImage, StoredTopic } from './image.ts';
 import { LayeredMap } from './metadata/layered-map.ts';
 import type { WritableMap } from './metadata/layered-map.ts';
-import { TopicsDraft, missingIn } from './parts/topics.ts';
+import { TopicsDraft, liveTopicsMissingIn } from './parts/topics.ts';
 import type { PartitionDelta, TopicChanges } from './parts/topics.ts';
-import { definitionOf } from './records.ts';
+import { metadataRecordDefinitionOf } from './records.ts';
 import type { MetadataDraft, MetadataRecord } from './records.ts';
 
 export interface BrokerDelta {
@@ -33,7 +33,7 @@ export interface MetadataDelta extends TopicChanges {
   readonly removedBrokers: readonly BrokerImage[];
 }
 
-export class ImageDelta {
+export class ClusterImageDelta {
   readonly #base: ClusterImage;
   readonly #draft: MetadataDraft;
 
@@ -43,7 +43,7 @@ export class ImageDelta {
   }
 
   apply(record: MetadataRecord): void {
-    definitionOf(record.kind).replay(record, this.#draft);
+    metadataRecordDefinitionOf(record.kind).replay(record, this.#draft);
   }
 
   /** Returns the resulting cluster image and what has changed. `index` and `term` are those of the last log entry. */
@@ -69,12 +69,12 @@ export class ImageDelta {
 }
 
 /** Applies the records of one log entry. */
-export function replay(
+export function replayMetadataRecords(
   image: ClusterImage,
   records: readonly MetadataRecord[],
   at: { readonly index: LogIndex; readonly term: Term },
 ): { image: ClusterImage; delta: MetadataDelta } {
-  const delta = new ImageDelta(image);
+  const delta = new ClusterImageDelta(image);
   for (const record of records) delta.apply(record);
   return delta.finish(at.index, at.term);
 }
@@ -83,7 +83,7 @@ export function replay(
  * The changes between two images of the same log. Used when a snapshot replaced the records between
  * them.
  */
-export function difference(before: ClusterImage, after: ClusterImage): MetadataDelta {
+export function metadataDeltaBetween(before: ClusterImage, after: ClusterImage): MetadataDelta {
   const brokers: BrokerDelta[] = [];
   for (const broker of after.brokers.values()) {
     const known = before.brokers.get(broker.id);
@@ -111,8 +111,8 @@ export function difference(before: ClusterImage, after: ClusterImage): MetadataD
     to: after.index,
     brokers,
     removedBrokers: missing(before.brokers, after.brokers),
-    createdTopics: missingIn(before, after.topicsById.values()),
-    removedTopics: missingIn(after, before.topicsById.values()),
+    createdTopics: liveTopicsMissingIn(before, after.topicsById.values()),
+    removedTopics: liveTopicsMissingIn(after, before.topicsById.values()),
     purgedTopics,
     reconfiguredTopics,
     partitions,
@@ -136,7 +136,8 @@ const sameConfig = (a: ReadonlyMap<string, string>, b: ReadonlyMap<string, strin
   a.size === b.size && [...a].every(([name, value]) => b.get(name) === value);
 
 /** Returns a delta in which everything in `image` is new, to initialize a listener that missed earlier changes. */
-export const fullDelta = (image: ClusterImage): MetadataDelta => difference(EMPTY_IMAGE, image);
+export const fullMetadataDelta = (image: ClusterImage): MetadataDelta =>
+  metadataDeltaBetween(EMPTY_IMAGE, image);
 
 function copyOnce(): MetadataDraft['writable'] {
   const copies = new Set<unknown>();

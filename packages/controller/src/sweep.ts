@@ -6,7 +6,7 @@
 import type { ClusterDefaults } from './commands.ts';
 import { changePartition, electionRulesOf } from './leaders/elections.ts';
 import type { BrokerConditions, PartitionChange } from './leaders/elections.ts';
-import { isNeverLed } from './image.ts';
+import { hasNeverHadLeader } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { MetadataRecord } from './records.ts';
 import { topicSettings } from './settings/topic-config.ts';
@@ -19,7 +19,7 @@ const SWEEP_SLICE = 4_000;
 export type PartitionSweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
 
 /** Defines how a pass over all partitions, such as for fencing a broker, changes each partition's ISR. */
-export interface SweepRule {
+export interface PartitionSweepRule {
   readonly conditions: BrokerConditions;
   /** Returns the changes to a partition's ISR and to the state of its replicas, or undefined to skip it. */
   readonly wanted: (
@@ -35,7 +35,7 @@ export interface SweepRule {
 export function* sweepPartitions(
   image: ClusterImage,
   defaults: ClusterDefaults,
-  { conditions, wanted }: SweepRule,
+  { conditions, wanted }: PartitionSweepRule,
   records: MetadataRecord[] = [],
 ): PartitionSweep<MetadataRecord[]> {
   let visited = 0;
@@ -45,7 +45,7 @@ export function* sweepPartitions(
     const settings = topicSettings(config, defaults.topic);
     for (let partition = 0; partition < partitions.length; partition++) {
       const known = partitions[partition];
-      if (known === undefined || isNeverLed(known)) continue;
+      if (known === undefined || hasNeverHadLeader(known)) continue;
       const want = wanted(known, settings);
       if (want === undefined) continue;
       if (++visited % SWEEP_SLICE === 0) yield records;

@@ -1,5 +1,5 @@
 /** The planner on random clusters, against a lower bound of moves. */
-import { TRIGGER_TOLERANCES } from '#compiled/balancer/plan';
+import { REBALANCE_TRIGGER_TOLERANCES } from '#compiled/balancer/plan';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { id, ids } from './cluster.ts';
@@ -55,7 +55,7 @@ test('new brokers get their share with at most 1.2 times the fewest moves, and t
       expect(cluster.balance()).toBeLessThanOrEqual(1.2 * fewest);
       expectEven(cluster);
       expect(cluster.plan().moves).toEqual([]);
-      expect(cluster.plan({ tolerances: TRIGGER_TOLERANCES }).moves).toEqual([]);
+      expect(cluster.plan({ tolerances: REBALANCE_TRIGGER_TOLERANCES }).moves).toEqual([]);
     }),
     runs,
   );

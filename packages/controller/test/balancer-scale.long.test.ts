@@ -1,7 +1,7 @@
 /** The planner with 100 brokers and 100,000 replicas. Work is counted in steps, not timed. */
 import { Balancer } from '@relevo/node/controller/balancer';
 import { World } from '@relevo/simulation/world';
-import { TARGET_TOLERANCES } from '#compiled/balancer/plan';
+import { BALANCE_GOAL_TOLERANCES } from '#compiled/balancer/plan';
 import { expect, test } from 'vitest';
 import { MIB, PlannedCluster, fewestMoves, spread } from './planned-cluster.ts';
 
@@ -54,7 +54,7 @@ test('the active controller lets other timers run while it plans', async () => {
     let isPlanning = true;
     const beat = (): void => void (isPlanning && ++turns && ports.timers.after(0, beat));
     beat();
-    const { moves } = await balancer.plan({ rebuilds: true, tolerances: TARGET_TOLERANCES });
+    const { moves } = await balancer.plan({ rebuilds: true, tolerances: BALANCE_GOAL_TOLERANCES });
     isPlanning = false;
     balancer.stop();
     expect(moves).toEqual(cluster.plan().moves);

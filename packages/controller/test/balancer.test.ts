@@ -1,8 +1,8 @@
 /** The balancer's rules, one example each. `balancer-property.test.ts` has the random clusters. */
-import { reasonsNotToStop } from '#compiled/balancer/can-stop';
+import { reasonsNotToStopBroker } from '#compiled/balancer/can-stop';
 import { checkDecommission } from '#compiled/balancer/decommission';
 import { MoveQueue } from '#compiled/balancer/move-queue';
-import { TRIGGER_TOLERANCES } from '#compiled/balancer/plan';
+import { REBALANCE_TRIGGER_TOLERANCES } from '#compiled/balancer/plan';
 import { METADATA_VERSION } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
@@ -51,7 +51,7 @@ describe('the planner', () => {
       .grow(2)
       .create([...sizes(2, 10 * GIB), ...sizes(8, 2 * MIB)], () => [0])
       .create([10 * GIB, ...sizes(9, MIB)], () => [1]);
-    expect(cluster.plan({ tolerances: TRIGGER_TOLERANCES }).moves).toEqual([]);
+    expect(cluster.plan({ tolerances: REBALANCE_TRIGGER_TOLERANCES }).moves).toEqual([]);
   });
 
   test('a few megabytes move nothing; ordinary growth only in a rebalance that a user starts', () => {
@@ -61,12 +61,16 @@ describe('the planner', () => {
         .create(sizes(10, first), () => [0])
         .create(sizes(10, second), () => [1]);
     expect(halves(0.7 * MIB, 0).plan().moves).toEqual([]);
-    expect(halves(90 * MIB, 0).plan({ tolerances: TRIGGER_TOLERANCES }).moves).toEqual([]);
-    expect(halves(12.5 * GIB, 10 * GIB).plan({ tolerances: TRIGGER_TOLERANCES }).moves).toEqual([]);
-    expect(halves(12.5 * GIB, 10 * GIB).balance()).toBe(8);
-    expect(halves(20 * GIB, 10 * GIB).plan({ tolerances: TRIGGER_TOLERANCES }).moves).not.toEqual(
+    expect(halves(90 * MIB, 0).plan({ tolerances: REBALANCE_TRIGGER_TOLERANCES }).moves).toEqual(
       [],
     );
+    expect(
+      halves(12.5 * GIB, 10 * GIB).plan({ tolerances: REBALANCE_TRIGGER_TOLERANCES }).moves,
+    ).toEqual([]);
+    expect(halves(12.5 * GIB, 10 * GIB).balance()).toBe(8);
+    expect(
+      halves(20 * GIB, 10 * GIB).plan({ tolerances: REBALANCE_TRIGGER_TOLERANCES }).moves,
+    ).not.toEqual([]);
   });
 
   test('nothing makes way for a partition that is larger than the share of a broker', () => {
@@ -110,7 +114,9 @@ describe('the planner', () => {
     cluster.disks.set(0, { size: 25.1 * GIB });
     expect(cluster.plan().moves).toEqual([]);
     cluster.disks.set(0, { size: 23 * GIB });
-    expect(cluster.plan({ tolerances: TRIGGER_TOLERANCES }).moves[0]?.reason).toBe('disk');
+    expect(cluster.plan({ tolerances: REBALANCE_TRIGGER_TOLERANCES }).moves[0]?.reason).toBe(
+      'disk',
+    );
     expect(cluster.balance()).toBe(3);
     expect(cluster.count('replicas')).toEqual([17, 21, 21, 21]);
     expect(cluster.plan().moves).toEqual([]);
@@ -238,7 +244,7 @@ test('a broker cannot stop if it has the only in-sync replica, or the only vote'
   cluster.create('triple');
   const voters = [{ id: 9, isUp: true }];
   const reasons = (node: number): string[] =>
-    reasonsNotToStop(cluster.image, { id: id(node), voters, topicDefaults: DEFAULTS.topic });
+    reasonsNotToStopBroker(cluster.image, { id: id(node), voters, topicDefaults: DEFAULTS.topic });
   expect([1, 2, 9].map(reasons)).toEqual([
     [],
     ['single-0 would lose its leader: no other replica is in sync'],

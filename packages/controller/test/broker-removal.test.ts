@@ -1,13 +1,13 @@
-import { SUPPORTED_FEATURES, highestLevels } from '#compiled/cluster/features';
+import { SUPPORTED_FEATURES, highestFeatureLevels } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
-import { difference } from '#compiled/replay';
+import { metadataDeltaBetween } from '#compiled/replay';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';
 
 const four = (): Cluster => {
   const cluster = new Cluster().start(1, 2, 3, 4);
-  const features = highestLevels(SUPPORTED_FEATURES);
+  const features = highestFeatureLevels(SUPPORTED_FEATURES);
   cluster.run({ kind: 'activate', clusterId: 'test', features, mayLackEpochs: true });
   return cluster;
 };
@@ -22,7 +22,9 @@ test('a broker that is gone and has no replicas is forgotten; with its id, a new
   const before = cluster.image;
   cluster.run(removal(4));
   expect([...cluster.image.brokers.keys()]).toEqual([1, 2, 3]);
-  expect(difference(before, cluster.image).removedBrokers.map((broker) => broker.id)).toEqual([4]);
+  expect(
+    metadataDeltaBetween(before, cluster.image).removedBrokers.map((broker) => broker.id),
+  ).toEqual([4]);
   const restored = imageFromRecords(imageToRecords(cluster.image), cluster.image);
   expect(imageHash(restored)).toBe(imageHash(cluster.image));
   expect(cluster.register(4, { directoryId: 'another disk' })).toBeGreaterThan(epoch);

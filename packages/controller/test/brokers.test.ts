@@ -2,9 +2,9 @@ import { describe, expect, test } from 'vitest';
 import type { RegisterBroker } from '#compiled/commands';
 import { leadershipsToMove } from '#compiled/brokers/broker-commands';
 import { decide } from '#compiled/decide';
-import { isEligible } from '#compiled/image';
-import { violationsOf } from '#compiled/metadata/invariants';
-import { replay } from '#compiled/replay';
+import { isBrokerEligibleToLead } from '#compiled/image';
+import { metadataViolationsOf } from '#compiled/metadata/invariants';
+import { replayMetadataRecords } from '#compiled/replay';
 import { logIndex, term } from '@relevo/base/ids';
 import { Cluster, DEFAULTS, id, ids, registration } from './cluster.ts';
 
@@ -16,10 +16,10 @@ describe('registration', () => {
     const cluster = new Cluster();
     expect(cluster.register(1)).toBe(1);
     expect(cluster.register(2)).toBe(2);
-    expect(isEligible(cluster.image, id(1))).toBe(false);
+    expect(isBrokerEligibleToLead(cluster.image, id(1))).toBe(false);
     expect(cluster.unfence(1)).toBe(true);
     expect(cluster.unfence(1)).toBe(false);
-    expect(isEligible(cluster.image, id(1))).toBe(true);
+    expect(isBrokerEligibleToLead(cluster.image, id(1))).toBe(true);
   });
 
   test('the same incarnation gets the same epoch, and nothing is written', () => {
@@ -27,7 +27,7 @@ describe('registration', () => {
     const entries = cluster.log.length;
     expect(cluster.register(2)).toBe(cluster.epoch(2));
     expect(cluster.log.length).toBe(entries);
-    expect(isEligible(cluster.image, id(2))).toBe(true);
+    expect(isBrokerEligibleToLead(cluster.image, id(2))).toBe(true);
   });
 
   test('another incarnation is refused while the first is alive, and accepted when it is gone', () => {
@@ -251,7 +251,7 @@ describe('fencing', () => {
     cluster.register(1, { incarnationId: 'second', predecessorGone: true });
     cluster.unfence(1);
     expect(cluster.run(stale).changed).toBe(false);
-    expect(isEligible(cluster.image, id(1))).toBe(true);
+    expect(isBrokerEligibleToLead(cluster.image, id(1))).toBe(true);
   });
 
   test('an unclean election follows at once if it is allowed', () => {
@@ -324,7 +324,9 @@ describe('a decision of which only a part was written', () => {
     ]) {
       for (let cut = 0; cut <= records.length; cut++) {
         const at = { index: logIndex(from.index + 1), term: term(1) };
-        expect(violationsOf(replay(from, records.slice(0, cut), at).image)).toEqual([]);
+        expect(
+          metadataViolationsOf(replayMetadataRecords(from, records.slice(0, cut), at).image),
+        ).toEqual([]);
       }
     }
     cluster.apply(unfence.records.slice(0, 1));

@@ -1,8 +1,8 @@
-import { decideClaim, lockKeysOf } from '#compiled/cluster/claims';
-import { CLAIMS_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
+import { decideAdminChangeClaim, lockKeysOf } from '#compiled/cluster/claims';
+import { ADMIN_CLAIMS_FEATURE_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
-import { CLAIMS_KEPT_MAX } from '#compiled/parts/claims';
-import { replay } from '#compiled/replay';
+import { ADMIN_CLAIMS_KEPT_MAX } from '#compiled/parts/claims';
+import { replayMetadataRecords } from '#compiled/replay';
 import { expect, test } from 'vitest';
 
 function conflictOf(
@@ -10,16 +10,19 @@ function conflictOf(
   subject: string,
   { digest = 2, after = 0 } = {},
 ): number {
-  const empty = { ...EMPTY_IMAGE, features: new Map([[METADATA_VERSION, CLAIMS_LEVEL]]) };
+  const empty = {
+    ...EMPTY_IMAGE,
+    features: new Map([[METADATA_VERSION, ADMIN_CLAIMS_FEATURE_LEVEL]]),
+  };
   const records = claimed.map((one, at) => ({
     kind: 'changeClaim' as const,
     sequence: at + 1,
     subject: one,
     digest: 1,
   }));
-  const { image } = replay(empty, records, empty);
-  return decideClaim(image, { kind: 'claimChange', subjects: [subject], digest, after }).response
-    .conflict;
+  const { image } = replayMetadataRecords(empty, records, empty);
+  return decideAdminChangeClaim(image, { kind: 'claimChange', subjects: [subject], digest, after })
+    .response.conflict;
 }
 
 test('a subject conflicts with those above and below it, unless the change is the same or knows of them', () => {
@@ -32,7 +35,7 @@ test('a subject conflicts with those above and below it, unless the change is th
 });
 
 test('a change that is older than all kept claims conflicts', () => {
-  const claimed = Array.from({ length: CLAIMS_KEPT_MAX + 5 }, (_, at) => `${at}/`);
+  const claimed = Array.from({ length: ADMIN_CLAIMS_KEPT_MAX + 5 }, (_, at) => `${at}/`);
   expect(conflictOf(claimed, '0/')).toBe(6);
   expect(conflictOf(claimed, '0/', { after: 6 })).toBe(0);
 });

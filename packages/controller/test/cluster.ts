@@ -5,7 +5,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { ApiError } from '@relevo/base/errors';
 import type {
   AlterMoves,
-  AnswerOf,
+  ControllerAnswerOf,
   ClusterDefaults,
   CommandKind,
   CommandOf,
@@ -17,9 +17,9 @@ import { decide } from '#compiled/decide';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
 import { SUPPORTED_FEATURES } from '#compiled/cluster/features';
-import { regressionsOf, violationsOf } from '#compiled/metadata/invariants';
+import { metadataRegressionsOf, metadataViolationsOf } from '#compiled/metadata/invariants';
 import type { MetadataRecord } from '#compiled/records';
-import { replay } from '#compiled/replay';
+import { replayMetadataRecords } from '#compiled/replay';
 import type { MetadataDelta } from '#compiled/replay';
 import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 
@@ -47,7 +47,7 @@ export class Cluster {
   /** Decides and replays a command, and checks the invariants. */
   run<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
-  ): AnswerOf<Kind> {
+  ): ControllerAnswerOf<Kind> {
     const decision = decide<Kind>(this.image, command, this.defaults);
     if (decision.records.length > 0) this.apply(decision.records);
     return decision.response;
@@ -55,8 +55,8 @@ export class Cluster {
 
   apply(records: readonly MetadataRecord[]): MetadataDelta {
     const at = { index: logIndex(this.image.index + 1), term: term(1) };
-    const { image, delta } = replay(this.image, records, at);
-    const broken = [...violationsOf(image), ...regressionsOf(this.image, image)];
+    const { image, delta } = replayMetadataRecords(this.image, records, at);
+    const broken = [...metadataViolationsOf(image), ...metadataRegressionsOf(this.image, image)];
     if (broken.length > 0) throw new Error(broken.join('\n'));
     this.image = image;
     this.log.push([...records]);

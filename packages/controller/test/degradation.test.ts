@@ -1,26 +1,31 @@
 import { expect, test } from 'vitest';
-import { BY_OPERATOR } from '#compiled/brokers/degradation';
+import { DEGRADED_BY_OPERATOR } from '#compiled/brokers/degradation';
 import { DEGRADATION_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
-import type { Degradation } from '#compiled/parts/brokers';
+import type { SlowBrokerDegradation } from '#compiled/parts/brokers';
 import { SlowBrokers } from '#compiled/brokers/slow-brokers';
 import type { Latencies } from '#compiled/brokers/slow-brokers';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { Cluster, id, ids } from './cluster.ts';
 
-const SLOW: Degradation = { cause: 'disk', reason: 'slow', usualMs: 2, probationMs: 10_000 };
+const SLOW: SlowBrokerDegradation = {
+  cause: 'disk',
+  reason: 'slow',
+  usualMs: 2,
+  probationMs: 10_000,
+};
 
-const degrade = (broker: number, degradation: Degradation | undefined) =>
+const degrade = (broker: number, degradation: SlowBrokerDegradation | undefined) =>
   ({
     kind: 'degradeBroker',
     brokerId: id(broker),
     degradation,
-    isAutomatic: degradation !== BY_OPERATOR,
+    isAutomatic: degradation !== DEGRADED_BY_OPERATOR,
   }) as const;
 
 function start(): Cluster {
   const cluster = new Cluster().start(1, 2, 3);
-  expect(cluster.refusal(degrade(1, BY_OPERATOR))).toBe('UNSUPPORTED_VERSION');
+  expect(cluster.refusal(degrade(1, DEGRADED_BY_OPERATOR))).toBe('UNSUPPORTED_VERSION');
   cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: DEGRADATION_LEVEL }]);
   cluster.create('orders', { assignment: [ids(1, 2, 3)] });
   return cluster;
@@ -45,7 +50,7 @@ test("only an operator's degradation outlasts restarts and the controller's verd
   for (const command of [
     degrade(1, SLOW),
     degrade(2, SLOW),
-    degrade(3, BY_OPERATOR),
+    degrade(3, DEGRADED_BY_OPERATOR),
     degrade(3, undefined),
   ])
     cluster.run(command);

@@ -1,6 +1,6 @@
 /** Feature levels: finalized when all nodes support them, and required from then on. */
 import { describe, expect, test } from 'vitest';
-import { commonLevels, unsupportedLevel } from '#compiled/cluster/features';
+import { commonFeatureLevels, unsupportedFeatureMessage } from '#compiled/cluster/features';
 import type { FeatureLevels, SupportedFeatures } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
 import { imageHash } from '#compiled/metadata/image-hash';
@@ -99,7 +99,7 @@ describe('afterwards', () => {
 });
 
 test('the common level is the lowest of the highest ones', () => {
-  expect(commonLevels([supports(3), supports(2), supports(5)])).toEqual(level(2));
-  expect(commonLevels([supports(3), new Map()])).toEqual(level(0));
-  expect(unsupportedLevel(level(2), supports(2))).toBeUndefined();
+  expect(commonFeatureLevels([supports(3), supports(2), supports(5)])).toEqual(level(2));
+  expect(commonFeatureLevels([supports(3), new Map()])).toEqual(level(0));
+  expect(unsupportedFeatureMessage(level(2), supports(2))).toBeUndefined();
 });

@@ -1,6 +1,6 @@
 /** Large topics are created in one log entry and get their leaders in steps. */
 import { NO_BROKER } from '@relevo/base/ids';
-import { isNeverLed } from '#compiled/image';
+import { hasNeverHadLeader } from '#compiled/image';
 import type { LiveTopic } from '#compiled/image';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
@@ -19,7 +19,7 @@ function three(): Cluster {
 }
 
 const led = (topic: LiveTopic): number[] =>
-  topic.partitions.flatMap((partition, number) => (isNeverLed(partition) ? [] : [number]));
+  topic.partitions.flatMap((partition, number) => (hasNeverHadLeader(partition) ? [] : [number]));
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, number) => number);
 

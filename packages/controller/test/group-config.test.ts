@@ -1,5 +1,9 @@
 import type { AlterGroupConfig } from '#compiled/commands';
-import { METADATA_VERSION, OWNERS_LEVEL, SHARE_GROUPS_LEVEL } from '#compiled/cluster/features';
+import {
+  METADATA_VERSION,
+  USER_OWNERSHIP_FEATURE_LEVEL,
+  SHARE_GROUPS_LEVEL,
+} from '#compiled/cluster/features';
 import { GROUPS_WITH_SETTINGS_MAX } from '#compiled/settings/group-commands';
 import {
   SHARE_DEFAULTS,
@@ -56,7 +60,9 @@ test('who sets the dead-letter topic is stored once all nodes know of it, and go
   const cluster = upgraded();
   cluster.run(change({ [name]: 'dead' }, { owner }));
   expect(cluster.image.deadLetterOwners.size).toBe(0);
-  cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: OWNERS_LEVEL }]);
+  cluster.apply([
+    { kind: 'featureLevel', name: METADATA_VERSION, level: USER_OWNERSHIP_FEATURE_LEVEL },
+  ]);
   cluster.run(change({ [name]: 'dead' }, { owner }));
   cluster.run(change({ 'share.paused': 'true' }, { owner: { ...owner, user: 'ben' } }));
   const { image } = cluster;

@@ -1,7 +1,7 @@
 /** Replicas move (KIP-455). `Cluster.show` explains the notation. */
 import { brokerId } from '@relevo/base/ids';
 import type { AlterMoves, SetReplicationFactor } from '#compiled/commands';
-import { HandBackSchedule, DEFAULT_HAND_BACK } from '#compiled/leaders/hand-back';
+import { LeaderHandBackSchedule, DEFAULT_LEADER_HAND_BACK } from '#compiled/leaders/hand-back';
 import { minInSyncOf, targetReplicasOf } from '#compiled/moves/moves';
 import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 import { describe, expect, test } from 'vitest';
@@ -148,9 +148,9 @@ describe('a move', () => {
     const cluster = on([1, 2, 3]);
     cluster.move('t', [3, 2, 1]);
     expect(cluster.show('t')).toBe('3 2 1* e0 v1');
-    const schedule = new HandBackSchedule(DEFAULT_HAND_BACK);
+    const schedule = new LeaderHandBackSchedule(DEFAULT_LEADER_HAND_BACK);
     schedule.onBecomeActive(cluster.image, 0);
-    cluster.run({ kind: 'handBack', partitions: schedule.due(DEFAULT_HAND_BACK.delayMs) });
+    cluster.run({ kind: 'handBack', partitions: schedule.due(DEFAULT_LEADER_HAND_BACK.delayMs) });
     expect(cluster.show('t')).toBe('3* 2 1 e1 v2');
   });
 

@@ -1,7 +1,7 @@
 /** A cluster of any size for the planner: replicas, sizes and disks. Plans are carried out at once. */
 import type { BrokerId } from '@relevo/base/ids';
-import { TARGET_TOLERANCES, planBalancing } from '#compiled/balancer/plan';
-import type { BalancingPlan, PlanRequest } from '#compiled/balancer/plan';
+import { BALANCE_GOAL_TOLERANCES, planBalancing } from '#compiled/balancer/plan';
+import type { BalancingPlan, BalancingPlanRequest } from '#compiled/balancer/plan';
 import type { ClusterLoad } from '#compiled/brokers/cluster-load';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { BrokerImage, ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
@@ -114,13 +114,13 @@ export class PlannedCluster {
     };
   }
 
-  plan(request: Partial<PlanRequest> = {}): BalancingPlan {
+  plan(request: Partial<BalancingPlanRequest> = {}): BalancingPlan {
     const { image, load } = this;
     const usual = {
       decommissioning: new Set(ids()),
       lost: new Set(ids()),
       rebuilds: true,
-      tolerances: TARGET_TOLERANCES,
+      tolerances: BALANCE_GOAL_TOLERANCES,
     };
     const steps = planBalancing({ image, load, ...usual, ...request });
     this.steps = [];
@@ -131,7 +131,7 @@ export class PlannedCluster {
   }
 
   /** Plans and carries out. Returns the number of replicas that were copied. */
-  balance(request: Partial<PlanRequest> = {}): number {
+  balance(request: Partial<BalancingPlanRequest> = {}): number {
     let copies = 0;
     for (const { topicId: topic, partition, from, to } of this.plan(request).moves) {
       const { partitions = [] } = this.topics.get(topic) ?? {};

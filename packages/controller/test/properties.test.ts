@@ -1,11 +1,11 @@
 /** For any sequence of commands, the invariants hold and all nodes get the same image. */
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import { ApiError } from '@relevo/base/errors';
-import { SUPPORTED_FEATURES, highestLevels } from '#compiled/cluster/features';
+import { SUPPORTED_FEATURES, highestFeatureLevels } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { PartitionImage } from '#compiled/image';
 import { imageHash } from '#compiled/metadata/image-hash';
-import { replay } from '#compiled/replay';
+import { replayMetadataRecords } from '#compiled/replay';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -122,7 +122,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 
 function runAll(steps: readonly Step[]): Cluster {
   const cluster = new Cluster().start(1, 2, 3);
-  const features = highestLevels(SUPPORTED_FEATURES);
+  const features = highestFeatureLevels(SUPPORTED_FEATURES);
   cluster.run({ kind: 'activate', clusterId: 'test', features, mayLackEpochs: true });
   cluster.start(4).create('a');
   steps.forEach((take, number) => {
@@ -167,13 +167,13 @@ test('nodes that replay the same records have the same image, entry by entry or 
       const { image, log } = runAll(taken);
       let one = EMPTY_IMAGE;
       log.forEach((records, at) => {
-        one = replay(one, records, { index: logIndex(at + 1), term: term(1) }).image;
+        one = replayMetadataRecords(one, records, { index: logIndex(at + 1), term: term(1) }).image;
       });
       let other = EMPTY_IMAGE;
       for (let at = 0; at < log.length; at += joined + 1) {
         const group = log.slice(at, at + joined + 1);
         const end = { index: logIndex(at + group.length), term: term(1) };
-        other = replay(other, group.flat(), end).image;
+        other = replayMetadataRecords(other, group.flat(), end).image;
       }
       expect(imageHash(one)).toBe(imageHash(image));
       expect(imageHash(other)).toBe(imageHash(image));
@@ -192,7 +192,7 @@ test('a snapshot and the entries after it give the same image as the whole log',
       let restored = imageFromRecords(imageToRecords(before), before);
       expect(imageHash(restored)).toBe(imageHash(before));
       log.slice(cut).forEach((records, at) => {
-        restored = replay(restored, records, {
+        restored = replayMetadataRecords(restored, records, {
           index: logIndex(cut + at + 1),
           term: term(1),
         }).image;
@@ -206,7 +206,10 @@ test('a snapshot and the entries after it give the same image as the whole log',
 function imageAfter(log: readonly (readonly unknown[])[]): typeof EMPTY_IMAGE {
   let image = EMPTY_IMAGE;
   log.forEach((records, at) => {
-    image = replay(image, records as never, { index: logIndex(at + 1), term: term(1) }).image;
+    image = replayMetadataRecords(image, records as never, {
+      index: logIndex(at + 1),
+      term: term(1),
+    }).image;
   });
   return image;
 }

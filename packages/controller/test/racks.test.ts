@@ -1,7 +1,7 @@
 /** `min.insync.racks` and `leader.preferred.racks`. `Cluster.show` explains the notation. */
-import { reasonsNotToStop } from '#compiled/balancer/can-stop';
+import { reasonsNotToStopBroker } from '#compiled/balancer/can-stop';
 import { checkDecommission } from '#compiled/balancer/decommission';
-import { DEFAULT_HAND_BACK, HandBackSchedule } from '#compiled/leaders/hand-back';
+import { DEFAULT_LEADER_HAND_BACK, LeaderHandBackSchedule } from '#compiled/leaders/hand-back';
 import { progressOfMoves } from '#compiled/moves/move-progress';
 import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 import { describe, expect, test } from 'vitest';
@@ -96,7 +96,7 @@ describe('min.insync.racks', () => {
   test('the last broker of a needed rack cannot stop or be decommissioned', () => {
     const topicDefaults = { ...TOPIC_DEFAULTS, minInsyncRacks: 2 };
     const question = { id: id(3), voters: [], topicDefaults };
-    expect(reasonsNotToStop(on([1, 2, 3]).image, question).join()).toContain(MIN);
+    expect(reasonsNotToStopBroker(on([1, 2, 3]).image, question).join()).toContain(MIN);
     const cluster = new PlannedCluster()
       .grow(4, (at) => ['a', 'b', 'a'][at] ?? '')
       .create([1], () => [0, 1]);
@@ -110,9 +110,9 @@ describe('min.insync.racks', () => {
 
 describe('leader.preferred.racks', () => {
   function handBack(cluster: Cluster): string {
-    const schedule = new HandBackSchedule(DEFAULT_HAND_BACK);
+    const schedule = new LeaderHandBackSchedule(DEFAULT_LEADER_HAND_BACK);
     schedule.onBecomeActive(cluster.image, 0);
-    cluster.run({ kind: 'handBack', partitions: schedule.due(DEFAULT_HAND_BACK.delayMs) });
+    cluster.run({ kind: 'handBack', partitions: schedule.due(DEFAULT_LEADER_HAND_BACK.delayMs) });
     return shown(cluster);
   }
 

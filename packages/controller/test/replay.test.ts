@@ -2,7 +2,7 @@ import { logIndex, term } from '@relevo/base/ids';
 import { decide } from '#compiled/decide';
 import { EMPTY_IMAGE } from '#compiled/image';
 import { imageHash } from '#compiled/metadata/image-hash';
-import { difference, replay, fullDelta } from '#compiled/replay';
+import { metadataDeltaBetween, replayMetadataRecords, fullMetadataDelta } from '#compiled/replay';
 import type { MetadataDelta } from '#compiled/replay';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { describe, expect, test } from 'vitest';
@@ -77,12 +77,12 @@ describe('the delta', () => {
     cluster.fence(2);
     cluster.run({ kind: 'deleteTopic', name: 'gone' });
     cluster.create('new', { partitions: 2, replicationFactor: 2 });
-    const delta = difference(before, cluster.image);
+    const delta = metadataDeltaBetween(before, cluster.image);
     expect(delta.brokers.map(({ after }) => after.id)).toEqual([2]);
     expect(delta.removedTopics.map(({ name }) => name)).toEqual(['gone']);
     expect(delta.createdTopics.map(({ name }) => name)).toEqual(['new']);
     expect(names(delta)).toEqual(['a-0', 'a-1', 'a-2', 'new-0', 'new-1']);
-    expect(names(fullDelta(cluster.image)).length).toBe(5);
+    expect(names(fullMetadataDelta(cluster.image)).length).toBe(5);
   });
 });
 
@@ -110,9 +110,9 @@ describe('records that contradict the image', () => {
 
   test('an entry out of order asserts', () => {
     const cluster = three();
-    expect(() => replay(cluster.image, [], { index: logIndex(1), term: term(1) })).toThrow(
-      /never decreases/,
-    );
+    expect(() =>
+      replayMetadataRecords(cluster.image, [], { index: logIndex(1), term: term(1) }),
+    ).toThrow(/never decreases/);
   });
 });
 

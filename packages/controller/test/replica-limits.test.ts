@@ -1,4 +1,4 @@
-import { METADATA_VERSION, MOVES_LEVEL } from '#compiled/cluster/features';
+import { METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL } from '#compiled/cluster/features';
 import { targetReplicasOf } from '#compiled/moves/moves';
 import { ApiError } from '@relevo/base/errors';
 import { expect, test } from 'vitest';
@@ -6,7 +6,10 @@ import { Cluster, DEFAULTS, creation, id, ids } from './cluster.ts';
 
 function limitedTo(replicasPerBrokerMax: number): Cluster {
   const cluster = new Cluster({ ...DEFAULTS, replicasPerBrokerMax }).start(1, 2, 3, 4);
-  cluster.image = { ...cluster.image, features: new Map([[METADATA_VERSION, MOVES_LEVEL]]) };
+  cluster.image = {
+    ...cluster.image,
+    features: new Map([[METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL]]),
+  };
   return cluster;
 }
 

@@ -1,8 +1,8 @@
 import { brokerEpoch, logIndex } from '@relevo/base/ids';
-import { DEFAULT_HAND_BACK, HandBackSchedule } from '#compiled/leaders/hand-back';
+import { DEFAULT_LEADER_HAND_BACK, LeaderHandBackSchedule } from '#compiled/leaders/hand-back';
 import { BrokerSessions } from '#compiled/brokers/sessions';
 import type { Heartbeat } from '#compiled/brokers/sessions';
-import { difference } from '#compiled/replay';
+import { metadataDeltaBetween } from '#compiled/replay';
 import { describe, expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';
 
@@ -114,7 +114,7 @@ describe('sessions', () => {
 });
 
 describe('hand-back', () => {
-  const options = { ...DEFAULT_HAND_BACK, roundSize: 2 };
+  const options = { ...DEFAULT_LEADER_HAND_BACK, roundSize: 2 };
 
   /** Broker 1 died and returned. It is the preferred leader of partitions 0 to 4. */
   function returned(): Cluster {
@@ -143,7 +143,7 @@ describe('hand-back', () => {
 
   test('waits until the preferred replica has been in sync for the delay', () => {
     const cluster = returned();
-    const schedule = new HandBackSchedule(options);
+    const schedule = new LeaderHandBackSchedule(options);
     schedule.onBecomeActive(cluster.image, 0);
     expect(schedule.nextDeadlineMs()).toBeUndefined();
     schedule.observe(join(cluster, 3), cluster.image, 1000);
@@ -155,12 +155,12 @@ describe('hand-back', () => {
   test('waits until a restarted preferred replica has served for the delay', () => {
     const cluster = new Cluster().start(1, 2, 3);
     cluster.create('t', { assignment: [ids(1, 2, 3)] });
-    const schedule = new HandBackSchedule(options);
+    const schedule = new LeaderHandBackSchedule(options);
     schedule.onBecomeActive(cluster.image, 0);
     const act = (run: () => void, nowMs: number): void => {
       const before = cluster.image;
       run();
-      schedule.observe(difference(before, cluster.image), cluster.image, nowMs);
+      schedule.observe(metadataDeltaBetween(before, cluster.image), cluster.image, nowMs);
     };
     act(() => cluster.restart(1), 500);
     expect(cluster.show('t')).toBe('1 2* 3 e1 v1');
@@ -173,7 +173,7 @@ describe('hand-back', () => {
 
   test('restarts the delay if the replica leaves the in-sync set meanwhile', () => {
     const cluster = returned();
-    const schedule = new HandBackSchedule(options);
+    const schedule = new LeaderHandBackSchedule(options);
     schedule.onBecomeActive(cluster.image, 0);
     schedule.observe(join(cluster, 0), cluster.image, 1000);
     const { id: topicId } = cluster.topic('t');
@@ -198,7 +198,7 @@ describe('hand-back', () => {
   test('moves a few partitions per round until all have moved', () => {
     const cluster = returned();
     for (let partition = 0; partition < 5; partition++) join(cluster, partition);
-    const schedule = new HandBackSchedule(options);
+    const schedule = new LeaderHandBackSchedule(options);
     schedule.onBecomeActive(cluster.image, 0);
     const rounds: string[] = [];
     for (let now = 0; now < 4000; now += 50) {
@@ -232,7 +232,7 @@ describe('hand-back', () => {
 
   test('forgets partitions of deleted topics', () => {
     const cluster = returned();
-    const schedule = new HandBackSchedule(options);
+    const schedule = new LeaderHandBackSchedule(options);
     schedule.observe(join(cluster, 0), cluster.image, 0);
     const topic = cluster.topic('t');
     const removal = cluster.apply([{ kind: 'topicRemoval', topicId: topic.id }]);

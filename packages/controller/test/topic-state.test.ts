@@ -1,5 +1,9 @@
 import { expect, test } from 'vitest';
-import { decideAction, isFrozenTopicError, topicStateError } from '#compiled/topics/topic-state';
+import {
+  topicStateVerdict,
+  isFrozenTopicError,
+  topicStateError,
+} from '#compiled/topics/topic-state';
 import { Cluster } from './cluster.ts';
 
 const [[, ...ACTIONS], ...ROWS] = `
@@ -38,7 +42,7 @@ function topicIn(states: string) {
 
 test.each(ROWS)('what a topic allows that is %s', (states, ...cells) => {
   const topic = topicIn(states);
-  const decisions = ACTIONS.map((action) => decideAction(...topic, action));
+  const decisions = ACTIONS.map((action) => topicStateVerdict(...topic, action));
   expect(decisions).toEqual(cells.map((cell) => (cell === '-' ? 'allowed' : cell)));
 });
 

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { QUORUM_LOG_ID, ZERO_UUID } from '@relevo/base/ids';
 import type { CreateTopic } from '#compiled/commands';
 import { decide } from '#compiled/decide';
-import { validateRecord } from '#compiled/records';
+import { validateMetadataRecord } from '#compiled/records';
 import {
   TOPIC_DEFAULTS,
   TOPIC_SETTING_NAMES,
@@ -157,7 +157,7 @@ describe('a topic that exists', () => {
       name: '__consumer_offsets',
       internal: false,
     } as const;
-    expect(validateRecord(record)).toBeUndefined();
+    expect(validateMetadataRecord(record)).toBeUndefined();
     cluster.apply([record]);
     cluster.run({ kind: 'deleteTopic', name: '__consumer_offsets' });
     expect(cluster.image.topicsById.size).toBe(0);

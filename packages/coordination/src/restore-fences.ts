@@ -3,11 +3,11 @@
  * old cluster. What those clients did after the restore point is lost. If they could go on, they
  * would commit half a transaction, or the offsets of records that no longer exist.
  */
-import { recordType } from '@relevo/kafka-protocol/coordinator-record';
+import { coordinatorRecordType } from '@relevo/kafka-protocol/coordinator-record';
 import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { ClassicGroup } from './groups/classic-group.ts';
 import { classicGroupRecord, readClassicGroup } from './groups/classic-records.ts';
-import { epochRecord } from './groups/consumer-group-records.ts';
+import { groupEpochRecord } from './groups/consumer-group-records.ts';
 import { ConsumerGroups } from './groups/consumer-groups.ts';
 import type { GroupSettings } from './groups/group-settings.ts';
 import {
@@ -20,7 +20,7 @@ import type { ShareGroup } from './groups/share-group.ts';
 import type { TopicCatalog } from './groups/topic-catalog.ts';
 import type { CoordinatorRecord } from './shard.ts';
 import type { TransactionTable } from './transactions/transaction-table.ts';
-import { fencePermanently } from './transactions/transitions.ts';
+import { fenceProducerPermanently } from './transactions/transitions.ts';
 
 /**
  * How much a restore from a backup adds to each group epoch. Members rejoin under their old ids,
@@ -30,7 +30,9 @@ const EPOCHS_PASSED = 10_000;
 
 /** Returns records that fence all transactional producers, since a restore may have lost their latest writes. */
 export const fenceProducers = (table: TransactionTable, wallMs: number): CoordinatorRecord[] =>
-  [...table.all].flatMap(([id, known]) => table.recordsFor(id, fencePermanently(known, wallMs)));
+  [...table.all].flatMap(([id, known]) =>
+    table.recordsFor(id, fenceProducerPermanently(known, wallMs)),
+  );
 
 /** The groups and members in one partition of `__consumer_offsets` that was restored from a backup. */
 export class RestoredGroups {
@@ -43,7 +45,7 @@ export class RestoredGroups {
   }
 
   replay(record: CoordinatorRecord): void {
-    const type = recordType(record.key);
+    const type = coordinatorRecordType(record.key);
     if (type === groupMetadataRecord.type) {
       const { id, group } = readClassicGroup(record);
       this.#classic.set(id, group);
@@ -58,7 +60,7 @@ export class RestoredGroups {
       const memberIds = [...group.members.keys()];
       yield* this.#consumers.removeMembers(group, memberIds, now, 'was removed by a restore')
         .records;
-      yield epochRecord(group.id, { epoch: group.epoch + EPOCHS_PASSED, topicsHash: 0 });
+      yield groupEpochRecord(group.id, { epoch: group.epoch + EPOCHS_PASSED, topicsHash: 0 });
     }
     for (const group of this.#classic.values()) {
       if (group === undefined || group.members.size === 0) continue;

@@ -4,16 +4,16 @@
  * them.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { ShardMarker, ShardProducer } from './shard.ts';
+import type { ShardTransactionMarker, ShardProducer } from './shard.ts';
 
 /** The most producers whose last marker is remembered. A forgotten marker can be written twice, harmlessly. */
 const MARKERS_MAX = 10_000;
 
-export class ShardProducers {
+export class ShardTransactionProducers {
   /** The epoch of each producer's open transaction. */
   readonly #open = new Map<number, number>();
   /** The last transaction marker of each producer id, oldest first. */
-  readonly #lastMarkers = new Map<number, ShardMarker>();
+  readonly #lastMarkers = new Map<number, ShardTransactionMarker>();
 
   /** Throws an ApiError if the producer may not write now. */
   checkWrite({ producerId, producerEpoch }: ShardProducer): void {
@@ -34,7 +34,7 @@ export class ShardProducers {
    * fenced transaction coordinator. A marker is written even if no open transaction is known: if
    * this broker is a deposed leader with outdated state, the write fails, and the sender retries.
    */
-  isNew(marker: ShardMarker, transactionVersion: number): boolean {
+  isNew(marker: ShardTransactionMarker, transactionVersion: number): boolean {
     const { producerId, producerEpoch, coordinatorEpoch } = marker;
     const last = this.#lastMarkers.get(producerId);
     if (last !== undefined && coordinatorEpoch >= 0 && coordinatorEpoch < last.coordinatorEpoch) {
@@ -42,14 +42,14 @@ export class ShardProducers {
       throw new ApiError('TRANSACTION_COORDINATOR_FENCED', message);
     }
     const latest = this.#open.get(producerId) ?? last?.producerEpoch ?? -1;
-    return endsEpoch(producerEpoch, transactionVersion, latest);
+    return markerEndsProducerEpoch(producerEpoch, transactionVersion, latest);
   }
 
   wrote({ producerId, producerEpoch }: ShardProducer): void {
     this.#open.set(producerId, producerEpoch);
   }
 
-  ended(marker: ShardMarker): void {
+  ended(marker: ShardTransactionMarker): void {
     const { producerId } = marker;
     this.#open.delete(producerId);
     this.#lastMarkers.delete(producerId);
@@ -63,7 +63,7 @@ export class ShardProducers {
  * Whether a marker applies to the transaction with this producer epoch. transaction.version 2 bumps
  * the epoch at the end of each transaction, so there the marker's epoch must be higher.
  */
-export const endsEpoch = (
+export const markerEndsProducerEpoch = (
   markerEpoch: number,
   transactionVersion: number,
   epoch: number,

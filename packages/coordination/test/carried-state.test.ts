@@ -2,12 +2,16 @@
 import { uuidFromBytes } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { expect, test } from 'vitest';
-import { SESSIONS_TOPIC, RETAINED_TOPIC, unpackEntry } from '../src/carried/entries.ts';
+import {
+  MQTT_SESSIONS_TOPIC,
+  RETAINED_TOPIC,
+  unpackMirroredStateEntry,
+} from '../src/carried/entries.ts';
 import { MirroredStateBuilder } from '../src/carried/mirrored-state-builder.ts';
-import { Outbox } from '../src/mqtt/outbox.ts';
-import { Table } from '../src/mqtt/table.ts';
+import { MqttMessageOutbox } from '../src/mqtt/outbox.ts';
+import { MqttStateTable } from '../src/mqtt/table.ts';
 import { WillIndex } from '../src/mqtt/will-index.ts';
-import { recordOf } from '../src/record-of.ts';
+import { encodeCoordinatorRecord } from '../src/record-of.ts';
 import { TransactionTable } from '../src/transactions/transaction-table.ts';
 
 const id = uuidFromBytes(new Uint8Array(16).fill(1));
@@ -15,7 +19,7 @@ const AT = { offset: 0, timestampMs: 0, producerId: -1, producerEpoch: 0 };
 
 const changesOf = (fold: MirroredStateBuilder, topics = [{ id, storageName: 'orders' }]) =>
   [...new Map(fold.changes(topics, new Map())).values()].map(
-    (value) => value && unpackEntry(value),
+    (value) => value && unpackMirroredStateEntry(value),
   );
 
 test('an offset in a transaction counts once its commit is decided, and only in a selected topic', () => {
@@ -28,7 +32,11 @@ test('an offset in a transaction counts once its commit is decided, and only in 
     expireTimestamp: -1,
     topicId: id,
   };
-  const commit = recordOf(offsetCommitRecord, { group: 'g', topic: 'orders', partition: 0 }, value);
+  const commit = encodeCoordinatorRecord(
+    offsetCommitRecord,
+    { group: 'g', topic: 'orders', partition: 0 },
+    value,
+  );
   fold.readerOf('__consumer_offsets', 0).replay(commit, { ...AT, producerId: 7 });
   const decide = (state) => {
     const ids = { producerId: 7, producerEpoch: 0, previousProducerId: -1, nextProducerId: -1 };
@@ -66,15 +74,17 @@ test('a carried outbox repeats its batch as the same producer, unless the log re
     recordBytes: 1,
     bytes: Uint8Array.of(1),
   });
-  fold.readerOf(RETAINED_TOPIC, 0).replay(new Table('topic').write(id, { ends: {} })[0], AT);
+  fold
+    .readerOf(RETAINED_TOPIC, 0)
+    .replay(new MqttStateTable('topic').write(id, { ends: {} })[0], AT);
   for (const record of [
-    ...new Table('outbox').write('10', entry('second')),
-    ...new Table('outbox').write('9', entry('first')),
-    ...new Table('batch').write('orders-0', { id: 7, epoch: 2, count: 1 }),
+    ...new MqttStateTable('outbox').write('10', entry('second')),
+    ...new MqttStateTable('outbox').write('9', entry('first')),
+    ...new MqttStateTable('batch').write('orders-0', { id: 7, epoch: 2, count: 1 }),
   ])
-    fold.readerOf(SESSIONS_TOPIC, 0).replay(record, AT);
+    fold.readerOf(MQTT_SESSIONS_TOPIC, 0).replay(record, AT);
 
-  const outbox = new Outbox(new WillIndex());
+  const outbox = new MqttMessageOutbox(new WillIndex());
   const replay = (records) =>
     records.forEach(({ key, value }) => outbox.replay(String(Buffer.from(key)), value));
   replay(outbox.add(entry('stale')));

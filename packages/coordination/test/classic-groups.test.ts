@@ -1,4 +1,7 @@
-import { decodeRecordValue, recordType } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  decodeCoordinatorRecordValue,
+  coordinatorRecordType,
+} from '@relevo/kafka-protocol/coordinator-record';
 import { ConsumerProtocolSubscriptionCodec } from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
 import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { describe, expect, test } from 'vitest';
@@ -312,8 +315,10 @@ describe('another coordinator', () => {
 
   test('reads what Kafka would read', () => {
     const { coordinator, members } = stableGroup(['a']);
-    const last = coordinator.log.findLast(({ key }) => recordType(key) === 2);
-    expect(decodeRecordValue(groupMetadataRecord, last?.value ?? new Uint8Array())).toMatchObject({
+    const last = coordinator.log.findLast(({ key }) => coordinatorRecordType(key) === 2);
+    expect(
+      decodeCoordinatorRecordValue(groupMetadataRecord, last?.value ?? new Uint8Array()),
+    ).toMatchObject({
       protocolType: 'test',
       generation: 1,
       protocol: 'range',

@@ -9,7 +9,13 @@ import type { GroupSettings } from '#compiled/groups/group-settings';
 import type { GroupCallKind, GroupRequest } from '#compiled/groups/group-shard';
 import { GroupShard } from '#compiled/groups/group-shard';
 import type { CatalogTopic, TopicCatalog } from '#compiled/groups/topic-catalog';
-import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '#compiled/shard';
+import type {
+  CallId,
+  CoordinatorRecord,
+  CoordinatorDecision,
+  CoordinatorTime,
+  CoordinatorReply,
+} from '#compiled/shard';
 
 export const SETTINGS: GroupSettings = {
   consumerSessionTimeoutMs: 45_000,
@@ -82,7 +88,7 @@ export class Refused extends Error {
 
 /** A call that may wait. */
 export interface Asked {
-  readonly outcome: Reply<unknown>['outcome'] | undefined;
+  readonly outcome: CoordinatorReply<unknown>['outcome'] | undefined;
   readonly atMs: number | undefined;
 }
 
@@ -112,7 +118,7 @@ export class Coordinator {
     this.#apply(this.shard.loaded(this.now));
   }
 
-  get now(): Now {
+  get now(): CoordinatorTime {
     return { monotonicMs: this.nowMs, wallMs: START_MS + this.nowMs };
   }
 
@@ -208,7 +214,7 @@ export class Coordinator {
     this.advance(0);
   }
 
-  #apply(decision: Decision<unknown, HeartbeatNowNotice>): void {
+  #apply(decision: CoordinatorDecision<unknown, HeartbeatNowNotice>): void {
     const at = { timestampMs: this.now.wallMs, producerId: -1, producerEpoch: -1 };
     for (const record of decision.records) {
       this.shard.replay(record, { ...at, ...decision.producer, offset: this.log.length });

@@ -1,13 +1,13 @@
-import { KeyShard } from '#compiled/idempotency/key-shard';
+import { IdempotencyKeyShard } from '#compiled/idempotency/key-shard';
 import { expect, test } from 'vitest';
 
 test('a key is kept for its time, also by the next coordinator; a full shard refuses only new keys', () => {
   const options = { retentionMs: 1_000, bytesMax: 1 };
-  let shard = new KeyShard(options);
+  let shard = new IdempotencyKeyShard(options);
   const log = [];
   const apply = ({ records, replies }, timestampMs: number) => {
     log.push(...records.map((record) => [record, { timestampMs }]));
-    shard = new KeyShard(options);
+    shard = new IdempotencyKeyShard(options);
     for (const [record, at] of log) shard.replay(record, at);
     return replies[0]?.outcome.response ?? replies[0]?.outcome.refusal.code;
   };
@@ -24,7 +24,7 @@ test('a key is kept for its time, also by the next coordinator; a full shard ref
 });
 
 test('a key that is dated in the future holds up no other, and counts from when that is noticed', () => {
-  const shard = new KeyShard({ retentionMs: 1_000, bytesMax: 1_000 });
+  const shard = new IdempotencyKeyShard({ retentionMs: 1_000, bytesMax: 1_000 });
   const expiredAt = (ms: number): string[] =>
     shard.tick({ wallMs: ms, monotonicMs: ms }).records.map(({ key }) => String(Buffer.from(key)));
   shard.replay({ key: Buffer.from('ahead'), value: Buffer.from('1') }, { timestampMs: 1e9 });
@@ -35,7 +35,7 @@ test('a key that is dated in the future holds up no other, and counts from when 
 });
 
 test('a key stays while deletion by age is paused', () => {
-  const shard = new KeyShard({ retentionMs: 1_000, bytesMax: 1 });
+  const shard = new IdempotencyKeyShard({ retentionMs: 1_000, bytesMax: 1 });
   const { records } = shard.handle({ kind: 'swap', request: { key: 'a', value: 'plan' } }, 1);
   shard.replay(records[0], { timestampMs: 0 });
   const now = { wallMs: 5_000, monotonicMs: 0 };

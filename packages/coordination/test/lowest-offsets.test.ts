@@ -1,5 +1,5 @@
 import { CommittedOffsets } from '#compiled/groups/committed-offsets';
-import { lowestOffsets } from '#compiled/groups/lowest-offsets';
+import { lowestCommittedOffsets } from '#compiled/groups/lowest-offsets';
 import type { CatalogTopic, TopicCatalog } from '#compiled/groups/topic-catalog';
 import { expect, test } from 'vitest';
 import { ClassicConsumer } from './classic-consumer.ts';
@@ -56,7 +56,7 @@ test('names the group that is furthest behind in each partition', () => {
     commit(committed, each);
   }
   const of = (...topics: string[]): unknown =>
-    lowestOffsets(committed, catalog, new Set(topics), []);
+    lowestCommittedOffsets(committed, catalog, new Set(topics), []);
   const shipping = { topic: 'orders', partition: 0, offset: 20, group: 'shipping' };
   const billing = { topic: 'orders', partition: 2, offset: 0, group: 'billing' };
   expect(of('orders', 'refunds', 'unknown')).toEqual([shipping, billing]);

@@ -1,7 +1,7 @@
-import { SessionOwners } from '#compiled/mqtt/session-owners';
+import { MqttSessionOwners } from '#compiled/mqtt/session-owners';
 import { expect, test } from 'vitest';
 
-const owners = new SessionOwners({
+const owners = new MqttSessionOwners({
   deleted: () => new Map([['again', 7]]),
   hasPassword: (user) => user === 'again',
 });

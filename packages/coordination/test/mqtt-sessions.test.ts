@@ -1,4 +1,4 @@
-import { SessionShard } from '#compiled/mqtt/session-shard';
+import { MqttSessionShard } from '#compiled/mqtt/session-shard';
 import { expect, test } from 'vitest';
 
 const clientId = 'pump';
@@ -12,7 +12,7 @@ const entry = (byte: number) => ({
 const connectionOf = (serial: number) => ({ host: 'a', serial });
 
 function coordinator(holdOn?) {
-  let shard = new SessionShard(() => 0, undefined, holdOn);
+  let shard = new MqttSessionShard(() => 0, undefined, holdOn);
   const compacted = new Map();
   const now = { monotonicMs: 0, wallMs: 0 };
   const apply = ({ records, replies }) => {
@@ -65,7 +65,7 @@ function coordinator(holdOn?) {
       apply(shard.tick(now));
     },
     failOver() {
-      shard = new SessionShard(() => 0);
+      shard = new MqttSessionShard(() => 0);
       for (const record of compacted.values()) shard.replay(record);
     },
   };

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { decodeOffset, encodeOffset } from '../src/groups/offset-codec.ts';
+import { decodeCommittedOffset, encodeCommittedOffset } from '../src/groups/offset-codec.ts';
 
 test.each([
   [7, 'client', 7],
@@ -15,6 +15,6 @@ test.each([
     expireTimestamp: -1,
     topicId: 'id',
   };
-  expect(decodeOffset(value)).toMatchObject({ origin, leaderEpoch });
-  expect(encodeOffset(decodeOffset(value), 'id')).toEqual(value);
+  expect(decodeCommittedOffset(value)).toMatchObject({ origin, leaderEpoch });
+  expect(encodeCommittedOffset(decodeCommittedOffset(value), 'id')).toEqual(value);
 });

@@ -5,7 +5,10 @@
  *     node --expose-gc --import tsx --conditions=@relevo/source packages/coordination/test/offset-load-speed.ts
  */
 import process from 'node:process';
-import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  encodeCoordinatorRecordKey,
+  encodeCoordinatorRecordValue,
+} from '@relevo/kafka-protocol/coordinator-record';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord } from '../src/shard.ts';
 import { Coordinator, START_MS, replayAll } from './coordinator.ts';
@@ -21,8 +24,12 @@ const recordsOf = (order: readonly number[]): CoordinatorRecord[] =>
     const group = `group-${Math.floor(i / PARTITIONS) % 1000}`;
     const topic = `service-${Math.floor(i / PARTITIONS / 1000)}-events`;
     return {
-      key: encodeRecordKey(offsetCommitRecord, { group, topic, partition: i % PARTITIONS }),
-      value: encodeRecordValue(offsetCommitRecord, {
+      key: encodeCoordinatorRecordKey(offsetCommitRecord, {
+        group,
+        topic,
+        partition: i % PARTITIONS,
+      }),
+      value: encodeCoordinatorRecordValue(offsetCommitRecord, {
         offset: i * 1000,
         leaderEpoch: 3,
         metadata: '',

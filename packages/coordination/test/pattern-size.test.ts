@@ -1,4 +1,4 @@
-import { patternSize } from '#compiled/groups/pattern-size';
+import { estimateRegexProgramSize } from '#compiled/groups/pattern-size';
 import { TopicPatterns } from '#compiled/groups/topic-patterns';
 import fc from 'fast-check';
 import { RE2JS, RE2JSSyntaxException } from 're2js';
@@ -19,8 +19,8 @@ const PATTERNS = [
 
 test.each(PATTERNS)('the estimate for %s is not far from what it compiles to', (pattern) => {
   const size = RE2JS.compile(pattern).matcher('').numberOfInstructions;
-  expect(patternSize(pattern)).toBeGreaterThanOrEqual(size);
-  expect(patternSize(pattern)).toBeLessThanOrEqual(size * 4 + 10);
+  expect(estimateRegexProgramSize(pattern)).toBeGreaterThanOrEqual(size);
+  expect(estimateRegexProgramSize(pattern)).toBeLessThanOrEqual(size * 4 + 10);
 });
 
 const PIECES =
@@ -33,7 +33,7 @@ test('no pattern compiles to more than its estimate', () => {
   const text = fc.array(fc.constantFrom(...PIECES), { maxLength: 6 }).map((all) => all.join(''));
   const nested = fc.tuple(text, text).map(([inner, rest]) => `(${inner}){9}${rest}`);
   const isBound = (pattern: string): boolean => {
-    const estimate = patternSize(pattern);
+    const estimate = estimateRegexProgramSize(pattern);
     try {
       return RE2JS.compile(pattern).programSize() <= estimate;
     } catch (error) {
@@ -51,7 +51,7 @@ test.each([
   ['wide ranges in any case', '(?i)' + String.raw`[B-\x{1E942}]`.repeat(2)],
   ['many Unicode classes', `[${String.raw`\pL`.repeat(300)}]`],
 ])('an expensive pattern with %s is refused before it is compiled', (_what, pattern) => {
-  expect(patternSize(pattern)).toBeGreaterThan(10_000);
+  expect(estimateRegexProgramSize(pattern)).toBeGreaterThan(10_000);
   expect(() => new TopicPatterns().compile(pattern)).toThrow('too complex');
 });
 

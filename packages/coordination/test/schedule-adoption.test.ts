@@ -1,5 +1,5 @@
 import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
-import { applyDeclaration } from '@relevo/coordination/schedules/stored-schedule';
+import { applyScheduleDeclaration } from '@relevo/coordination/schedules/stored-schedule';
 import { expect, test } from 'vitest';
 
 test.for([
@@ -29,7 +29,7 @@ test.for([
     phase: 'promoting',
     topics,
     copies: topics,
-    entries: [{ type: 'schedule', ...applyDeclaration(undefined, wanted, 0, nextTime) }],
+    entries: [{ type: 'schedule', ...applyScheduleDeclaration(undefined, wanted, 0, nextTime) }],
     note: (text, subject) => notes.push(`${text}: ${subject}`),
   });
   for (const record of [...steps].flat()) shard.replay(record);

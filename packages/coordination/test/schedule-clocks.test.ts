@@ -1,5 +1,5 @@
 import { ScheduleShard } from '#compiled/schedules/schedule-shard';
-import { WAITS_FOR_CLOCK_PROBLEM } from '@relevo/domain/schedules';
+import { SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
 import { expect, test } from 'vitest';
 
 const HOUR_MS = 3_600_000;
@@ -27,7 +27,9 @@ test.each([
 
   expect(shard.tick(at(0)).notices).toEqual([{ ...ID, waitsUntilMs: 25 * HOUR_MS }]);
   expect(shard.tick(at(1)).notices).toEqual([]);
-  expect(shard.list()).toMatchObject([{ problem: WAITS_FOR_CLOCK_PROBLEM, nextMs: 25 * HOUR_MS }]);
+  expect(shard.list()).toMatchObject([
+    { problem: SCHEDULE_AHEAD_OF_CLOCK_PROBLEM, nextMs: 25 * HOUR_MS },
+  ]);
   shard.tick(at(24.6));
   expect(shard.list()).toMatchObject([{ problem: undefined }]);
 });

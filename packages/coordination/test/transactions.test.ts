@@ -1,8 +1,13 @@
-import type { CallId, CoordinatorRecord, Decision, Now } from '#compiled/shard';
+import type {
+  CallId,
+  CoordinatorRecord,
+  CoordinatorDecision,
+  CoordinatorTime,
+} from '#compiled/shard';
 import { PRODUCER_EPOCH_MAX } from '#compiled/transactions/transaction';
 import type { ProducerIdentity, TransactionResult } from '#compiled/transactions/transaction';
 import type {
-  AddPartitions,
+  AddTransactionPartitions,
   WriteMarkersRequest,
   TransactionRequest,
   TransactionResponse,
@@ -30,7 +35,7 @@ class Coordinator {
   appends = 0;
   readonly #answers = new Map<number, unknown>();
   #shard = this.#newShard();
-  #now: Now = { monotonicMs: 0, wallMs: 1_000_000 };
+  #now: CoordinatorTime = { monotonicMs: 0, wallMs: 1_000_000 };
   #lastNumber = 0;
 
   /** The producer has `epoch`. */
@@ -50,7 +55,11 @@ class Coordinator {
     });
   }
 
-  add(producer: ProducerIdentity, partition = 0, more: Partial<AddPartitions> = {}): unknown {
+  add(
+    producer: ProducerIdentity,
+    partition = 0,
+    more: Partial<AddTransactionPartitions> = {},
+  ): unknown {
     const partitions = [{ topicId: 'orders', partition }];
     return this.#call({
       kind: 'addPartitions',
@@ -119,7 +128,11 @@ class Coordinator {
     return answers;
   }
 
-  #apply({ records, replies, notices }: Decision<TransactionResponse, WriteMarkersRequest>): void {
+  #apply({
+    records,
+    replies,
+    notices,
+  }: CoordinatorDecision<TransactionResponse, WriteMarkersRequest>): void {
     if (records.length > 0) this.appends += 1;
     for (const record of records) {
       this.#shard.replay(record);

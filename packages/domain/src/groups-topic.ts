@@ -10,7 +10,7 @@ export const SHARE_STATE_TOPIC = '__share_group_state';
 export const MIRROR_STATE_TOPIC = '__relevo_mirror_state';
 
 /** Kafka's rule: the absolute value of Java's `String.hashCode`, modulo the number of partitions. */
-export function groupPartition(group: string, partitionCount: number): number {
+export function coordinatorPartitionOfGroup(group: string, partitionCount: number): number {
   let hash = 0;
   for (let index = 0; index < group.length; index++) {
     hash = (Math.imul(31, hash) + group.charCodeAt(index)) | 0;

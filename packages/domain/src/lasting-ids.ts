@@ -12,7 +12,7 @@ export const isLastingProducerId = (id: number): boolean => id % 256 === MARK;
  * Sets or avoids the last byte that marks a new producer id as "lasting". Partitions keep a lasting
  * producer's deduplication state until it expires, instead of evicting it early.
  */
-export function withLastingMark(id: number, isLasting: boolean): number {
+export function withLastingProducerIdMark(id: number, isLasting: boolean): number {
   if (isLasting) return id - (id % 256) + MARK;
   return isLastingProducerId(id) ? id + 1 : id;
 }

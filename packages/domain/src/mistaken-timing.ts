@@ -22,7 +22,11 @@ const ZONES = new Map<string, readonly [string, string]>([
 ]);
 
 /** Returns what is probably wrong with a timing, and what to write instead. Undefined if nothing is. */
-export function timingWarning({ everyMs, cron = '', timeZone = '' }: Timing): string | undefined {
+export function scheduleTimingWarning({
+  everyMs,
+  cron = '',
+  timeZone = '',
+}: Timing): string | undefined {
   // Half hours, hours and days in seconds are multiples of 1,800. Meant as ms, they are odd intervals such as 86.4 s.
   if (everyMs !== undefined && everyMs % 1800 === 0 && everyMs % 1000 !== 0)
     return `everyMs ${everyMs} looks like seconds, but ticks every ${everyMs / 1000} s: for ${everyMs / 3600} h, write ${everyMs * 1000}`;
@@ -30,8 +34,8 @@ export function timingWarning({ everyMs, cron = '', timeZone = '' }: Timing): st
 }
 
 /** Adds the `warning` to a listed schedule, if it needs one. */
-export function withTimingWarning(schedule: Schedule): Schedule {
-  const warning = timingWarning(schedule);
+export function withScheduleTimingWarning(schedule: Schedule): Schedule {
+  const warning = scheduleTimingWarning(schedule);
   return warning === undefined ? schedule : { ...schedule, warning };
 }
 

@@ -51,7 +51,7 @@ export interface MqttClientDetails extends MqttClient {
 }
 
 /** Clients in one page of a list. */
-export const MQTT_PAGE_DEFAULT = 100;
+export const MQTT_CLIENTS_PER_PAGE_DEFAULT = 100;
 export const MQTT_PAGE_MAX = 1_000;
 
 /** Describes where a client connects from. An entry without an address stands for a shared subscription. */
@@ -59,7 +59,9 @@ export const clientOriginText = ({ address, version }: MqttClient): string =>
   address === '' ? 'as a shared subscription' : `from ${address}, with MQTT ${version}`;
 
 /** Sums a client's lag over its partitions. Returns undefined if the lag of any partition is unknown. */
-export const totalLag = ({ positions }: Pick<MqttClientDetails, 'positions'>): number | undefined =>
+export const totalMqttClientLag = ({
+  positions,
+}: Pick<MqttClientDetails, 'positions'>): number | undefined =>
   positions.some(({ lag }) => lag === undefined)
     ? undefined
     : positions.reduce((sum, { lag = 0 }) => sum + lag, 0);

@@ -8,7 +8,7 @@ export const isMqttFilter = (text: string): boolean =>
   !/[^/][+#]|\+[^/]|#./s.test(text) && fits(text);
 
 /** Parses a filter, or a shared subscription `$share/GROUP/filter`. Returns undefined if it is invalid. */
-export function parseSubscription(
+export function parseMqttSubscription(
   text: string,
 ): { readonly group: string | undefined; readonly filter: string } | undefined {
   const [, group, filter = text] = /^\$share\/([^/+#]+)\/(.*)$/s.exec(text) ?? [];
@@ -17,7 +17,7 @@ export function parseSubscription(
 }
 
 /** Whether an MQTT topic filter covers another filter or a topic name. For example, `a/#` covers `a/+` and `a/b`. */
-export function filterCovers(filter: string, other: string): boolean {
+export function mqttFilterCovers(filter: string, other: string): boolean {
   if (hides(filter, other)) return false;
   const levels = filter.split('/');
   const others = other.split('/');
@@ -30,7 +30,7 @@ export function filterCovers(filter: string, other: string): boolean {
 }
 
 /** Whether any MQTT topic name matches both filters. For example, `a/+` and `+/b` both match `a/b`. */
-export function filtersOverlap(one: string, other: string): boolean {
+export function mqttFiltersOverlap(one: string, other: string): boolean {
   if (hides(one, other) || hides(other, one)) return false;
   const ones = one.split('/');
   const others = other.split('/');

@@ -5,7 +5,7 @@ import { isMqttFilter } from './mqtt-names.ts';
 const USER_PLACEHOLDER = '{user}';
 export const CLIENT_ID_PLACEHOLDER = '{clientId}';
 
-export const isPlaceholder = (level: string): boolean =>
+export const isMqttAclPlaceholder = (level: string): boolean =>
   level === USER_PLACEHOLDER || level === CLIENT_ID_PLACEHOLDER;
 
 /**
@@ -16,7 +16,7 @@ const resemblesPlaceholder = (level: string): boolean =>
   /\{(user|client)[\w-]*\}|^%[uc]$/i.test(level);
 
 /** Returns why an ACL for MQTT topics is invalid, or undefined if it is valid. */
-export function validateMqttRule({
+export function validateMqttAcl({
   action,
   name,
   prefixed,
@@ -29,7 +29,7 @@ export function validateMqttRule({
     return `${JSON.stringify(name)} is not an MQTT filter: + must be a whole level, and # the whole last one`;
   if (name.startsWith('$share/'))
     return 'an MQTT rule names the filter without $share/GROUP/: give the right on the group separately';
-  if (name.split('/').some((level) => resemblesPlaceholder(level) && !isPlaceholder(level)))
+  if (name.split('/').some((level) => resemblesPlaceholder(level) && !isMqttAclPlaceholder(level)))
     return `a placeholder must be a whole level, and either ${USER_PLACEHOLDER} or ${CLIENT_ID_PLACEHOLDER}`;
   return undefined;
 }
@@ -47,7 +47,7 @@ export function fillFilterPlaceholders(
   if (!name.includes('{')) return name;
   const levels = name.split('/');
   for (const [at, level] of levels.entries()) {
-    if (!isPlaceholder(level)) continue;
+    if (!isMqttAclPlaceholder(level)) continue;
     const value = level === USER_PLACEHOLDER ? user : clientId;
     if (/^\*?$|^\$|[/+#]/.test(value)) {
       if (!deny) return undefined;

@@ -1,13 +1,13 @@
 /** The status and position topics of a `relevo connect` pipeline. Their names begin with the pipeline's id. */
-import { mainCauseFirst, type StallCause } from '@relevo/base/stall-causes';
+import { compareStallCauses, type StallCause } from '@relevo/base/stall-causes';
 
-export const GROUP_SUFFIX = '.connect';
+export const PIPELINE_GROUP_SUFFIX = '.connect';
 /** The name suffix of the compacted topic in which a source connector saves how far it has read. */
-export const POSITIONS_SUFFIX = '.connect-positions';
+export const PIPELINE_POSITIONS_SUFFIX = '.connect-positions';
 /** A compacted topic with a `TaskStatus` as JSON for each task. The key is its `task`. */
-export const STATUS_SUFFIX = '.connect-status';
+export const PIPELINE_STATUS_TOPIC_SUFFIX = '.connect-status';
 /** A running worker rewrites each task's status at least this often, even if it has not changed. */
-export const STATUS_REPEAT_MS = 15_000;
+export const PIPELINE_STATUS_REPEAT_MS = 15_000;
 
 /** The status of one task of a connector pipeline. A source has a single task, and a sink one per partition. */
 export interface TaskStatus {
@@ -58,7 +58,7 @@ export interface TaskStatus {
  */
 const STATES = ['retrying', 'stalled', 'running', 'failed', 'lost', 'stopped', 'done'] as const;
 
-export interface CurrentTask extends Omit<TaskStatus, 'state'> {
+export interface CurrentPipelineTask extends Omit<TaskStatus, 'state'> {
   readonly state: (typeof STATES)[number];
 }
 
@@ -70,9 +70,9 @@ export interface PipelineStatus extends Pick<
   /** The pipeline's connector and direction, such as `postgres-in`. Undefined until a task has reported its status. */
   readonly kind: string | undefined;
   /** The pipeline's overall state. `waiting` means that workers are running, but no task has reported a status. */
-  readonly state: CurrentTask['state'] | 'waiting';
+  readonly state: CurrentPipelineTask['state'] | 'waiting';
   readonly workers: number;
-  readonly tasks: readonly CurrentTask[];
+  readonly tasks: readonly CurrentPipelineTask[];
 }
 
 interface Group {
@@ -93,8 +93,8 @@ interface Group {
 
 export const pipelineIds = (topics: readonly string[]): string[] =>
   topics
-    .filter((topic) => topic.endsWith(STATUS_SUFFIX))
-    .map((topic) => topic.slice(0, -STATUS_SUFFIX.length));
+    .filter((topic) => topic.endsWith(PIPELINE_STATUS_TOPIC_SUFFIX))
+    .map((topic) => topic.slice(0, -PIPELINE_STATUS_TOPIC_SUFFIX.length));
 
 /**
  * Computes a connector pipeline's status from the record values in its status topic, given oldest
@@ -105,9 +105,11 @@ export function pipelineStatus(
   values: Iterable<string>,
   { members, partitions }: Group = { members: [], partitions: [] },
 ): PipelineStatus {
-  const live = members.filter((each) => !each.isDisconnected && each.silentMs < STATUS_REPEAT_MS);
+  const live = members.filter(
+    (each) => !each.isDisconnected && each.silentMs < PIPELINE_STATUS_REPEAT_MS,
+  );
   const latest = new Map([...values].flatMap(parseStatus).map((status) => [status.task, status]));
-  const tasks = [...latest.values()].map((stored): CurrentTask => {
+  const tasks = [...latest.values()].map((stored): CurrentPipelineTask => {
     const isSink = stored.direction === 'sink';
     const place = partitions.find(
       ({ topic, partition }) => !isSink || `${topic}-${partition}` === stored.task,
@@ -152,7 +154,8 @@ export function pipelineStatus(
     },
     progress: first?.progress,
     oldestUnfinishedMs: ages.length > 0 ? Math.max(...ages) : undefined,
-    problem: tasks.flatMap(({ problem }) => problem ?? []).sort(mainCauseFirst)[0] ?? missing[0],
+    problem:
+      tasks.flatMap(({ problem }) => problem ?? []).sort(compareStallCauses)[0] ?? missing[0],
     lastError: tasks.flatMap(({ lastError }) => lastError ?? []).sort((a, b) => b.atMs - a.atMs)[0],
     tasks,
   };

@@ -7,20 +7,23 @@ export const DELIVER_AT_HEADER = 'relevo-deliver-at';
 export const JOB_ID_HEADER = 'relevo-job-id';
 
 /** A copy of a failed job names the first job of its line here, as `TOPIC:PARTITION:OFFSET`. */
-export const ORIGIN_HEADER = 'relevo-origin';
+export const JOB_ORIGIN_HEADER = 'relevo-origin';
 
 /** The states by which jobs can be listed. A leader knows the unfinished jobs, and the share coordinator the others. */
-export const UNFINISHED_STATES = ['waiting', 'delayed', 'held'] as const;
+export const UNFINISHED_JOB_STATES = ['waiting', 'delayed', 'held'] as const;
 export const FINISHED_STATES = ['accepted', 'failed', 'cancelled'] as const;
-export const LISTED_STATES: readonly ListedState[] = [...UNFINISHED_STATES, ...FINISHED_STATES];
+export const LISTABLE_JOB_STATES: readonly ListableJobState[] = [
+  ...UNFINISHED_JOB_STATES,
+  ...FINISHED_STATES,
+];
 export type FinishedState = (typeof FINISHED_STATES)[number];
-export type ListedState = (typeof UNFINISHED_STATES)[number] | FinishedState;
+export type ListableJobState = (typeof UNFINISHED_JOB_STATES)[number] | FinishedState;
 
 /** The longest delay of a job: 30 days. */
-export const DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
+export const JOB_DELAY_MAX_MS: number = 30 * 24 * 60 * 60 * 1000;
 
 /** How far in the future a record's delivery time may be: the longest delay, plus an hour for clock skew. */
-export const DELIVER_AT_AHEAD_MAX_MS: number = DELAY_MAX_MS + 60 * 60 * 1000;
+export const DELIVER_AT_AHEAD_MAX_MS: number = JOB_DELAY_MAX_MS + 60 * 60 * 1000;
 
 /** The size limit for the result or the progress report that a worker attaches to a job. */
 export const JOB_RESULT_BYTES_MAX: number = 16 * 1024;

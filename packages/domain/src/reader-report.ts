@@ -55,7 +55,7 @@ const MEANINGS: Readonly<Record<StallCause, string>> = {
 export const isStallCause = (cause: string): cause is StallCause => Object.hasOwn(MEANINGS, cause);
 
 /** Limits the size of a report, and drops what is no name of a topic. Returns undefined if it says nothing. */
-export function boundedReport(report: ReaderReport | undefined): ReaderReport | undefined {
+export function boundedHealthReport(report: ReaderReport | undefined): ReaderReport | undefined {
   if (report === undefined) return undefined;
   const { oldestUnfinishedMs, isPaused } = report;
   const problems = report.problems
@@ -69,7 +69,7 @@ export function boundedReport(report: ReaderReport | undefined): ReaderReport | 
   return hasNews ? { oldestUnfinishedMs, problems, isPaused, pausedPartitions } : undefined;
 }
 
-export const hasPaused = (report: ReaderReport | undefined): boolean =>
+export const reportsPausedConsumer = (report: ReaderReport | undefined): boolean =>
   report !== undefined && (report.isPaused || report.pausedPartitions.length > 0);
 
 interface Member {
@@ -77,7 +77,7 @@ interface Member {
 }
 
 /** Returns the members' problems with a known cause, the main one first. */
-export const problemsOf = (members: readonly Member[]): ReaderProblem[] => {
+export const consumerProblemsOf = (members: readonly Member[]): ReaderProblem[] => {
   const problems = members
     .flatMap(({ report }) => report?.problems ?? [])
     .sort((a, b) => b.forMs - a.forMs);
@@ -103,7 +103,13 @@ export function withoutUnauthorizedTopics<Described extends Member>(
 type ShownProblem = Pick<ReaderProblem, 'cause'> & Partial<ReaderProblem>;
 
 /** Says where and why work does not move, such as `orders-1 at offset 7: handler has not returned`. */
-export function problemText({ cause, call, topic, partition, offset }: ShownProblem): string {
+export function consumerProblemText({
+  cause,
+  call,
+  topic,
+  partition,
+  offset,
+}: ShownProblem): string {
   const meaning = isStallCause(cause) ? MEANINGS[cause] : cause;
   const withCall = cause === 'hanging' ? `${call} has not returned` : `${meaning} (${call})`;
   const what = call === undefined ? meaning : withCall;

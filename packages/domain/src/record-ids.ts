@@ -6,9 +6,9 @@ export const RECORD_ID_LENGTH_MAX = 255;
 export const SEND_ONCE_RECORDS_MAX = 500;
 
 /** What a job can have been when another one replaced it. */
-export const REPLACED_STATES = ['waiting', 'started', 'finished'] as const;
-export type ReplacedState = (typeof REPLACED_STATES)[number];
+export const REPLACED_JOB_STATES = ['waiting', 'started', 'finished'] as const;
+export type ReplacedState = (typeof REPLACED_JOB_STATES)[number];
 
 /** The warning for whoever sends an id again after its job was cancelled. */
-export const CANCELLED_ID_WARNING =
+export const CANCELLED_JOB_ID_WARNING =
   'no job was added, because this id belongs to a job that was cancelled: use a new id, or a jobId, which a cancellation frees';

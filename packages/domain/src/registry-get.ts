@@ -1,5 +1,5 @@
 /** Sends an HTTP GET to an external schema registry. Rejects if the full response does not arrive in time. */
-export type RegistryGet = (request: RegistryRequest) => Promise<RegistryAnswer>;
+export type SchemaRegistryHttpGet = (request: RegistryRequest) => Promise<RegistryAnswer>;
 
 export interface RegistryRequest {
   readonly origin: string;

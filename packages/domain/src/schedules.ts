@@ -3,19 +3,22 @@
 export const SCHEDULES_TOPIC = '__relevo_schedules';
 
 /** The headers of a tick's record: the schedule's name, and the planned time in ms since 1970, as text. */
-export const TICK_HEADERS = { schedule: 'relevo-schedule', time: 'relevo-schedule-time' } as const;
+export const SCHEDULE_TICK_HEADERS = {
+  schedule: 'relevo-schedule',
+  time: 'relevo-schedule-time',
+} as const;
 
 /** A tick counts as missed when it is more than this late. */
-export const MISSED_AFTER_MS = 60_000;
+export const TICK_MISSED_AFTER_MS = 60_000;
 
 /** The `problem` of a schedule that has already passed a time that lies in the future. */
-export const WAITS_FOR_CLOCK_PROBLEM: string =
+export const SCHEDULE_AHEAD_OF_CLOCK_PROBLEM: string =
   'it has already run at a later time than the clock shows, and waits so that no tick repeats: ' +
   'check the clocks; if they are right, remove the schedule and declare it again';
 
-export const CATCH_UPS = ['all', 'latest', 'none'] as const;
+export const SCHEDULE_CATCH_UP_POLICIES = ['all', 'latest', 'none'] as const;
 /** Which of a schedule's ticks are still written when they are over a minute late. */
-export type CatchUp = (typeof CATCH_UPS)[number];
+export type ScheduleCatchUpPolicy = (typeof SCHEDULE_CATCH_UP_POLICIES)[number];
 
 /** When a schedule ticks. It has either `everyMs` or `cron`. */
 export interface Timing {
@@ -30,7 +33,7 @@ export interface Timing {
 export interface Schedule extends Timing {
   readonly topic: string;
   readonly name: string;
-  readonly catchUp: CatchUp;
+  readonly catchUp: ScheduleCatchUpPolicy;
   /** The user with whose rights the records are written. */
   readonly owner: string;
   /** The planned time of the first tick that is not written yet, in ms since 1970. */
@@ -41,5 +44,5 @@ export interface Schedule extends Timing {
   readonly warning?: string | undefined;
 }
 
-export const timingText = ({ everyMs, cron, timeZone }: Timing): string =>
+export const scheduleTimingText = ({ everyMs, cron, timeZone }: Timing): string =>
   everyMs === undefined ? `${cron} (${timeZone})` : `every ${everyMs / 1000} s`;

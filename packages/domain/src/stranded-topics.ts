@@ -7,7 +7,7 @@
  * The name prefix of topics that hold records truncated in a failover. It is a prefix and not a
  * suffix, so that a pattern for the original topic, such as `orders*`, does not match them.
  */
-export const STRANDED_PREFIX = 'stranded.';
+export const STRANDED_TOPIC_PREFIX = 'stranded.';
 
 const SAVED = /^stranded\.(?:whole\.|tail\.)?\d{8}T\d{6}-[\da-f]{1,4}\.(.+)/;
 

@@ -1,7 +1,7 @@
 /** The event time that the input partitions of a stream application have reached, according to its committed offsets. */
-import type { StoredStore } from './stream-topology.ts';
+import type { StoredStateStoreInfo } from './stream-topology.ts';
 
-export interface PartitionTime {
+export interface PartitionEventTime {
   readonly topic: string;
   readonly partition: number;
   /** The event time that the partition has reached, in ms since 1970; null if none has been committed yet. */
@@ -23,9 +23,9 @@ const DATE_MAX_MS = 8.64e15;
 
 /** Returns the event time that each input partition has reached. Only inputs of windows or timers are included. */
 export function partitionEventTimes(
-  stores: readonly StoredStore[],
+  stores: readonly StoredStateStoreInfo[],
   offsets: readonly CommittedOffset[],
-): PartitionTime[] {
+): PartitionEventTime[] {
   const all = offsets
     .map(({ topic, partition, metadata }) => ({ topic, partition, time: timeIn(metadata) }))
     .sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition);

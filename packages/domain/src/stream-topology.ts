@@ -7,13 +7,15 @@
 export const TOPOLOGY_SUFFIX = '.streams-topology';
 
 /** Finds the topology topics among these topic names, and returns the ids of their stream applications. */
-export const applicationIds = (topics: readonly string[]): string[] =>
+export const streamApplicationIds = (topics: readonly string[]): string[] =>
   topics
     .filter((topic) => topic.endsWith(TOPOLOGY_SUFFIX))
     .map((topic) => topic.slice(0, -TOPOLOGY_SUFFIX.length))
     .filter((id) => /^[\w-]+$/.test(id));
 
-export function applicationState(groupState = 'Empty'): 'running' | 'rebalancing' | 'stopped' {
+export function streamApplicationState(
+  groupState = 'Empty',
+): 'running' | 'rebalancing' | 'stopped' {
   if (groupState === 'Empty') return 'stopped';
   return groupState === 'Stable' ? 'running' : 'rebalancing';
 }
@@ -22,27 +24,33 @@ export function applicationState(groupState = 'Empty'): 'running' | 'rebalancing
  * Builds the prefix of a stream application instance's group member id. It embeds the instance's
  * address, topology version (`epoch`) and revision, so that tools can get them by describing the group.
  */
-export const memberName = (storageId: string, address: string, epoch = 0, revision = ''): string =>
+export const streamMemberIdPrefix = (
+  storageId: string,
+  address: string,
+  epoch = 0,
+  revision = '',
+): string =>
   storageId +
   (epoch === 0 ? '' : `+topology.${epoch}`) +
   (address === '' ? '' : `(${address})`) +
   (revision === '' ? '' : `-steps.${revision}`);
 
 /** Returns the id of the member's revision, or an empty text if it runs a release that names none. */
-export const revisionIdOf = (memberId: string): string =>
+export const topologyRevisionIdOf = (memberId: string): string =>
   /-steps\.([\da-f]{8})-[\w-]+$/.exec(memberId)?.[1] ?? '';
 
 export const topologyEpochOf = (memberId: string): number =>
   Number(/^[\da-f]{8}\+topology\.(\d{1,9})[(-]/.exec(memberId)?.[1] ?? 0);
 
-export const addressOf = (memberId: string): string | undefined => /\((.+)\)/.exec(memberId)?.[1];
+export const streamMemberAddressOf = (memberId: string): string | undefined =>
+  /\((.+)\)/.exec(memberId)?.[1];
 
 export interface StoredTopology {
   readonly version: 1;
   readonly id: string;
   /** The topology's processing steps, sorted so that each comes after the steps that it reads from. */
-  readonly steps: readonly StoredStep[];
-  readonly stores: readonly StoredStore[];
+  readonly steps: readonly StoredTopologyStep[];
+  readonly stores: readonly StoredStateStoreInfo[];
   /** The application's internal topics except the topology topic, including those of earlier topologies. */
   readonly internalTopics: readonly string[];
   /** The ids of the topics that the application's offsets and state belong to. A re-created topic has a new id. */
@@ -56,13 +64,13 @@ export interface StoredTopology {
   /** The names of the state stores in the application's first topology (epoch 0). */
   readonly firstStores?: readonly string[];
   /** The most recent revisions. A release that knows none leaves them out when it starts. */
-  readonly revisions?: readonly Revision[];
+  readonly revisions?: readonly TopologyRevision[];
 }
 
 /** The exact steps of a topology. Revisions that differ only in stateless steps belong to one version. */
-export interface Revision {
+export interface TopologyRevision {
   readonly id: string;
-  readonly steps: readonly StoredStep[];
+  readonly steps: readonly StoredTopologyStep[];
   /** The repartition topics that were found without events of this revision since it last started. */
   readonly drained: readonly string[];
 }
@@ -72,7 +80,7 @@ export interface TopologyVersion {
   readonly epoch: number;
 }
 
-export interface StoredStep {
+export interface StoredTopologyStep {
   /** A human-readable description of the step, such as `filter` or `count, tumbling 1m`. */
   readonly label: string;
   /** The steps whose output this step reads, as indexes into the topology's `steps`. */
@@ -84,7 +92,7 @@ export interface StoredStep {
   readonly store?: string | undefined;
 }
 
-export interface StoredStore {
+export interface StoredStateStoreInfo {
   readonly name: string;
   /** The operation whose state the store holds, such as `count, tumbling 1m`. Another operation cannot reuse it. */
   readonly kind: string;
@@ -102,7 +110,7 @@ export interface StoredStore {
 export function parseTopology(json: string): StoredTopology | undefined {
   const areTexts = (...values: readonly unknown[]): boolean =>
     values.every((value) => typeof value === 'string');
-  const areSteps = (steps: readonly StoredStep[]): boolean =>
+  const areSteps = (steps: readonly StoredTopologyStep[]): boolean =>
     steps.every(
       ({ label, inputs, reads = '', writes = '', store = '' }, index) =>
         areTexts(label, reads, writes, store) &&
@@ -140,7 +148,7 @@ export function parseTopology(json: string): StoredTopology | undefined {
 }
 
 /** A flowchart in Mermaid's syntax. */
-export function mermaidFlowchartOf(steps: readonly StoredStep[]): string {
+export function mermaidFlowchartOf(steps: readonly StoredTopologyStep[]): string {
   const lines = ['flowchart TD'];
   const topics = new Map<string, string>();
   const topicNode = (topic: string): string => {

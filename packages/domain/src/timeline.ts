@@ -20,14 +20,14 @@ export interface Timeline {
   /** The UUID of this branch of a topic's history. The first branch has the id of the topic. */
   readonly id: string;
   /** The earlier timelines of the topic, the oldest first. */
-  readonly ancestors: readonly Ancestor[];
+  readonly ancestors: readonly TimelineAncestor[];
 }
 
 /**
  * The point at which two histories of a topic diverge, after a failover or restore. The offset
  * arrays are indexed by partition, and a missing entry means 0.
  */
-export interface Fork {
+export interface TimelineFork {
   /** For each partition, the offset below which both histories of the topic have identical batches. */
   readonly ends: readonly number[];
   /**
@@ -44,7 +44,7 @@ export interface Fork {
   readonly isConsistent: boolean;
 }
 
-export interface Ancestor extends Fork {
+export interface TimelineAncestor extends TimelineFork {
   readonly id: string;
 }
 
@@ -70,7 +70,7 @@ export interface TimelinePosition {
  * - `forked`: records read from offset `from` on may be lost. Continue reading at `resumeAt`.
  * - `unrelated`: the offset belongs to another topic, or to an unknown history of this one.
  */
-export type PositionCheck =
+export type TimelinePositionCheck =
   | { readonly kind: 'shared' | 'unrelated' }
   | { readonly kind: 'forked'; readonly from: number; readonly resumeAt: number };
 
@@ -78,11 +78,11 @@ export type PositionCheck =
  * Checks whether a consumer's saved offset is still valid, or a failover or restore may have lost
  * records before it.
  */
-export function checkPosition(
+export function checkTimelinePosition(
   topic: TopicHistory,
   { id, partition, offset }: TimelinePosition,
-): PositionCheck {
-  const forks = forksSince(topic, id);
+): TimelinePositionCheck {
+  const forks = timelineForksSince(topic, id);
   if (forks?.[0] === undefined) return { kind: forks ? 'shared' : 'unrelated' };
   const [from = 0, end = 0] = [forks[0].stables[partition], forks[0].ends[partition]];
   return offset <= from
@@ -91,7 +91,10 @@ export function checkPosition(
 }
 
 /** Returns the topic's failovers, promotions and restores since timeline `id`; undefined if `id` is unknown. */
-export function forksSince(topic: TopicHistory, id: string): readonly Ancestor[] | undefined {
+export function timelineForksSince(
+  topic: TopicHistory,
+  id: string,
+): readonly TimelineAncestor[] | undefined {
   const at = timelineIdsOf(topic).indexOf(id);
   return at < 0 ? undefined : topic.timeline.ancestors.slice(at);
 }
@@ -107,7 +110,7 @@ export function timelineIdsOf({ topicId, timeline }: TopicHistory): string[] {
 }
 
 /** Creates the timeline after a failover or restore. It shares the history of `parent` up to the offsets in `fork`. */
-export function branchTimeline(parent: Timeline, id: string, fork: Fork): Timeline {
+export function branchTimeline(parent: Timeline, id: string, fork: TimelineFork): Timeline {
   const { ends, stables, committed, isConsistent } = fork;
   const ancestors = [
     ...parent.ancestors.map((one) => ({ ...one, ...earlierOf(one, fork) })),
@@ -118,8 +121,8 @@ export function branchTimeline(parent: Timeline, id: string, fork: Fork): Timeli
 }
 
 /** Returns the offsets at which two histories of a topic diverge, or undefined if they have no common ancestor. */
-export function forkBetween(own: Timeline, other: Timeline): Fork | undefined {
-  const inOther = (id: string): Ancestor | undefined =>
+export function timelineForkBetween(own: Timeline, other: Timeline): TimelineFork | undefined {
+  const inOther = (id: string): TimelineAncestor | undefined =>
     other.ancestors.find((one) => one.id === id);
   const direct = inOther(own.id) ?? own.ancestors.find(({ id }) => id === other.id);
   if (direct !== undefined) return direct;
@@ -129,7 +132,7 @@ export function forkBetween(own: Timeline, other: Timeline): Fork | undefined {
 }
 
 /** Lowers each partition's divergence offsets in `fork` to at most those in `limit`. */
-function earlierOf(fork: Fork, limit: Fork): Fork {
+function earlierOf(fork: TimelineFork, limit: TimelineFork): TimelineFork {
   const lowest = (which: 'ends' | 'stables'): number[] =>
     fork[which].map((offset, partition) => Math.min(offset, limit[which][partition] ?? 0));
   const [ends, stables] = [lowest('ends'), lowest('stables')];

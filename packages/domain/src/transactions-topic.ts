@@ -1,6 +1,6 @@
 /**
  * The topic with the state of all transactions. A transactional id belongs to a partition by the same rule as a group
- * (`groupPartition`), and the leader of that partition coordinates it.
+ * (`coordinatorPartitionOfGroup`), and the leader of that partition coordinates it.
  */
 export const TRANSACTIONS_TOPIC = '__transaction_state';
 

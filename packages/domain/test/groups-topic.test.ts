@@ -1,4 +1,4 @@
-import { groupPartition } from '@relevo/domain/groups-topic';
+import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import { expect, test } from 'vitest';
 
 test.each([
@@ -7,5 +7,5 @@ test.each([
   ['billing', 50, 9],
   ['polygenelubricants', 50, 0],
 ])('group "%s" is in the partition where Kafka has it', (group, count, partition) => {
-  expect(groupPartition(group, count)).toBe(partition);
+  expect(coordinatorPartitionOfGroup(group, count)).toBe(partition);
 });

@@ -2,7 +2,11 @@
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { FetchBacklogs, Backlog, BacklogPosition } from '@relevo/node/peers/backlog-calls';
+import type {
+  FetchBacklogs,
+  PartitionBacklog,
+  BacklogPosition,
+} from '@relevo/node/peers/backlog-calls';
 import { BACKLOG_POSITIONS_MAX } from './backlog-server.ts';
 
 export interface PartitionOfTopic {
@@ -16,10 +20,13 @@ export interface ReadPosition extends PartitionOfTopic {
 }
 
 export type LogEnds = Pick<
-  Backlog,
+  PartitionBacklog,
   'logStartOffset' | 'highWatermark' | 'contiguousFrom' | 'transaction'
 >;
-export type UnreadRecord = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;
+export type UnreadRecord = Pick<
+  PartitionBacklog,
+  'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'
+>;
 
 export interface BacklogClientDeps {
   readonly ask: FetchBacklogs;
@@ -48,7 +55,7 @@ export class BacklogClient {
   }
 
   /**
-   * Returns the first record at or after each position, keyed by `positionName`. Each position
+   * Returns the first record at or after each position, keyed by `readPositionName`. Each position
    * costs a read of the log, so ask only for those that are needed.
    */
   async firstUnread(
@@ -56,7 +63,7 @@ export class BacklogClient {
     { withKeys }: { readonly withKeys: boolean },
   ): Promise<ReadonlyMap<string, UnreadRecord>> {
     const found = await this.#ask(positions, withKeys);
-    return new Map(found.map(([position, record]) => [positionName(position), record]));
+    return new Map(found.map(([position, record]) => [readPositionName(position), record]));
   }
 
   /**
@@ -66,7 +73,7 @@ export class BacklogClient {
   async #ask(
     positions: readonly ReadPosition[],
     withKey: boolean,
-  ): Promise<(readonly [ReadPosition, Backlog])[]> {
+  ): Promise<(readonly [ReadPosition, PartitionBacklog])[]> {
     const image = this.#deps.image();
     const byLeader = new Map<BrokerId, Map<string, BacklogPosition>>();
     const asked = new Map<string, ReadPosition>();
@@ -91,8 +98,11 @@ export class BacklogClient {
     });
   }
 
-  async #call(leader: BrokerId, positions: readonly BacklogPosition[]): Promise<Backlog[]> {
-    const backlogs: Backlog[] = [];
+  async #call(
+    leader: BrokerId,
+    positions: readonly BacklogPosition[],
+  ): Promise<PartitionBacklog[]> {
+    const backlogs: PartitionBacklog[] = [];
     try {
       for (let at = 0; at < positions.length; at += BACKLOG_POSITIONS_MAX) {
         backlogs.push(
@@ -106,7 +116,7 @@ export class BacklogClient {
   }
 }
 
-export const positionName = ({ topic, partition, offset }: ReadPosition): string =>
+export const readPositionName = ({ topic, partition, offset }: ReadPosition): string =>
   `${partitionName(topic, partition)}@${offset}`;
 
 const keyOf = (at: Pick<BacklogPosition, 'topicId' | 'partition' | 'offset'>): string =>

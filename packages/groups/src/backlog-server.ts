@@ -2,19 +2,19 @@
 import type { Clock, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type {
-  Backlog,
+  PartitionBacklog,
   BacklogPosition,
   BacklogTransaction,
 } from '@relevo/node/peers/backlog-calls';
 import { BatchError } from '@relevo/record/batch-error';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import type { HostedPartition, PartitionIo } from '@relevo/replicas/partition-io';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 
 export const BACKLOG_POSITIONS_MAX = 1_000;
 /**
@@ -34,7 +34,7 @@ const POSITIONS_PER_TURN = 50;
  */
 const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
 
-type Unread = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;
+type Unread = Pick<PartitionBacklog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;
 
 export interface BacklogServerDeps {
   readonly clock: Clock;
@@ -50,9 +50,9 @@ export class BacklogServer {
     this.#deps = deps;
   }
 
-  async find(positions: readonly BacklogPosition[]): Promise<Backlog[]> {
-    checkCount('positions', positions.length, BACKLOG_POSITIONS_MAX);
-    const found: Backlog[] = [];
+  async find(positions: readonly BacklogPosition[]): Promise<PartitionBacklog[]> {
+    checkRequestEntryCount('positions', positions.length, BACKLOG_POSITIONS_MAX);
+    const found: PartitionBacklog[] = [];
     const room = { bytes: READ_BYTES_MAX };
     const untilMs = this.#deps.clock.monotonicMs() + STORE_WAIT_MS;
     let open: ReadonlyMap<HostedPartition, BacklogTransaction> | undefined;
@@ -119,7 +119,7 @@ export class BacklogServer {
       if (outcome.kind !== 'records') break;
       const { batches, aborted, lastStableOffset } = outcome;
       room.bytes -= batches.length;
-      const filter = new BatchFilter(aborted);
+      const filter = new ReadBatchFilter(aborted);
       for (const { at } of batchesOf(batches)) {
         const header = readBatchHeader(batches, at);
         if (header.recordCount > 0 && filter.isVisible(header)) {

@@ -9,19 +9,27 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type {
   CommittedOffset,
   GroupDescription,
-  OffsetRefusal,
+  OffsetCommitRefusal,
 } from '@relevo/coordination/groups/group-calls';
 import { withoutUnauthorizedTopics } from '@relevo/domain/reader-report';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Operation } from '@relevo/services/core/operations';
-import { checkCount } from '@relevo/services/core/request-limits';
+import type { AclGuardedOperation } from '@relevo/services/core/operations';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { GroupService } from './group-service.ts';
 import type { GroupStatus, GroupStatusCalculator } from './group-status.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
-import { OffsetResetPlanner, checkResetPlans, explicitOffsets } from './reset-planner.ts';
-import type { NamedTopicPartitions, OffsetReset, ResetPartition } from './reset-planner.ts';
+import {
+  OffsetResetPlanner,
+  checkOffsetResetPlans,
+  explicitResetOffsets,
+} from './reset-planner.ts';
+import type {
+  NamedTopicPartitions,
+  OffsetReset,
+  PartitionOffsetResetPlan,
+} from './reset-planner.ts';
 
 /** Limit for the offsets in one call to the coordinator, which writes them as one batch. */
 const OFFSETS_PER_COMMIT = 2_000;
@@ -105,9 +113,9 @@ export class GroupAdmin {
     caller: Caller,
     group: string,
     topics: readonly NamedTopicPartitions[],
-  ): Promise<readonly OffsetRefusal[]> {
+  ): Promise<readonly OffsetCommitRefusal[]> {
     this.#check(caller, 'deleteOffsets', group, topics);
-    checkCount('topics', topics.length);
+    checkRequestEntryCount('topics', topics.length);
     if (topics.length === 0) {
       throw new ApiError('INVALID_REQUEST', 'name the topics whose offsets should be deleted');
     }
@@ -131,7 +139,7 @@ export class GroupAdmin {
   async reset(
     caller: Caller,
     { group, topics, to, execute }: OffsetReset,
-  ): Promise<readonly ResetPartition[]> {
+  ): Promise<readonly PartitionOffsetResetPlan[]> {
     const operation = execute ? 'commitOffsets' : 'describeGroup';
     this.#check(
       caller,
@@ -157,8 +165,8 @@ export class GroupAdmin {
       return plans.map((plan) => ({ ...plan, message: plan.message || note }));
     }
     this.#check(caller, operation, group, plans);
-    checkResetPlans(plans);
-    const exact = explicitOffsets(to);
+    checkOffsetResetPlans(plans);
+    const exact = explicitResetOffsets(to);
     const commit = this.#commit(
       group,
       plans.map(({ topic, partition, after: offset }): CommittedOffset => {
@@ -183,7 +191,7 @@ export class GroupAdmin {
 
   #check(
     caller: Caller,
-    operation: Operation,
+    operation: AclGuardedOperation,
     group: string,
     topics: readonly Pick<NamedTopicPartitions, 'topic'>[],
   ): void {
@@ -213,8 +221,8 @@ export class GroupAdmin {
   async #commit(
     group: string,
     offsets: readonly CommittedOffset[],
-  ): Promise<ReadonlyMap<string, OffsetRefusal>> {
-    const refused = new Map<string, OffsetRefusal>();
+  ): Promise<ReadonlyMap<string, OffsetCommitRefusal>> {
+    const refused = new Map<string, OffsetCommitRefusal>();
     for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
       const some = offsets.slice(at, at + OFFSETS_PER_COMMIT);
       const nobody = { memberId: '', memberEpoch: -1, instanceId: undefined };

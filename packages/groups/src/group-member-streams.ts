@@ -1,16 +1,19 @@
 /** The members that have a stream to this broker, because it coordinates their groups. */
 import type { StreamEvents } from '@relevo/base/ports';
-import type { MemberInEpoch, RenewalAnswers } from '@relevo/coordination/groups/group-calls';
+import type { MemberInEpoch, MemberRenewalAnswers } from '@relevo/coordination/groups/group-calls';
 import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 import type { Caller } from '@relevo/services/core/caller';
-import { ENTRIES_PER_TURN, checkCount } from '@relevo/services/core/request-limits';
+import {
+  REQUEST_ENTRIES_PER_TURN,
+  checkRequestEntryCount,
+} from '@relevo/services/core/request-limits';
 import { MemberStream } from './member-stream.ts';
 import type {
-  MemberCall,
-  MemberLink,
+  GroupMemberCall,
+  MemberAnswerStream,
   MemberRegistry,
   MemberStreamDeps,
-  StreamMember,
+  StreamedGroupMember,
 } from './member-stream.ts';
 
 /**
@@ -57,9 +60,9 @@ export class GroupMemberStreams implements MemberRegistry {
    */
   open(
     caller: Caller,
-    link: MemberLink,
+    link: MemberAnswerStream,
     client: Caller = caller,
-  ): Required<StreamEvents<MemberCall>> {
+  ): Required<StreamEvents<GroupMemberCall>> {
     return new MemberStream(caller, client, link, this.#deps, this);
   }
 
@@ -67,7 +70,7 @@ export class GroupMemberStreams implements MemberRegistry {
     this.#close(undefined, 'this broker is stopping, and another one will coordinate the group');
   }
 
-  joined(stream: MemberStream, member: StreamMember): void {
+  joined(stream: MemberStream, member: StreamedGroupMember): void {
     this.#members.set(keyOf(member), stream);
     this.#disconnected.delete(keyOf(member));
     const partition = this.#deps.groups.partitionOf(member.group);
@@ -79,8 +82,8 @@ export class GroupMemberStreams implements MemberRegistry {
    * without an open stream are skipped, so a delayed request cannot keep a disconnected member
    * alive.
    */
-  async renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
-    checkCount('members', members.length, ENTRIES_PER_TURN);
+  async renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<MemberRenewalAnswers> {
+    checkRequestEntryCount('members', members.length, REQUEST_ENTRIES_PER_TURN);
     const { access, clock, timers, groups } = this.#deps;
     const nowMs = clock.monotonicMs();
     const byPartition = new Map<number, MemberInEpoch[]>();
@@ -93,7 +96,7 @@ export class GroupMemberStreams implements MemberRegistry {
       if (others === undefined) byPartition.set(partition, [member]);
       else others.push(member);
     }
-    const answers = new Map<MemberInEpoch, RenewalAnswers[number]>();
+    const answers = new Map<MemberInEpoch, MemberRenewalAnswers[number]>();
     const calls = Array.from(byPartition, async ([partition, some]) => {
       const renewed = await groups.renewMembers(partition, some);
       some.forEach((member, at) => answers.set(member, renewed[at]));
@@ -110,7 +113,7 @@ export class GroupMemberStreams implements MemberRegistry {
     return members.map((member) => answers.get(member));
   }
 
-  ended(stream: MemberStream, member: StreamMember, isAway: boolean): void {
+  ended(stream: MemberStream, member: StreamedGroupMember, isAway: boolean): void {
     const partition = this.#partitions.get(stream);
     this.#partitions.delete(stream);
     const key = keyOf(member);
@@ -119,11 +122,11 @@ export class GroupMemberStreams implements MemberRegistry {
     if (isAway) this.#disconnected.set(key, { stream, partition });
   }
 
-  isAway(stream: MemberStream, member: StreamMember): boolean {
+  isAway(stream: MemberStream, member: StreamedGroupMember): boolean {
     return this.#disconnected.get(keyOf(member))?.stream === stream;
   }
 
-  told(stream: MemberStream, member: StreamMember): void {
+  told(stream: MemberStream, member: StreamedGroupMember): void {
     if (this.isAway(stream, member)) this.#disconnected.delete(keyOf(member));
   }
 
@@ -139,4 +142,5 @@ export class GroupMemberStreams implements MemberRegistry {
   }
 }
 
-const keyOf = ({ group, memberId }: StreamMember): string => `${group.length} ${group}${memberId}`;
+const keyOf = ({ group, memberId }: StreamedGroupMember): string =>
+  `${group.length} ${group}${memberId}`;

@@ -11,7 +11,7 @@ import type {
   Clock,
   Histogram,
   Logger,
-  Measured,
+  MetricMeasurement,
   Metrics,
   TimerHandle,
   Timers,
@@ -19,11 +19,11 @@ import type {
 import { nextTurn } from '@relevo/base/sleep';
 import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
 import { totalLag } from '@relevo/domain/group-lag';
-import { problemsOf } from '@relevo/domain/reader-report';
+import { consumerProblemsOf } from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import { MissedRecordsReporter } from './missed-records-reporter.ts';
-import type { GroupStatus, GroupStatusCalculator, PartitionStatus } from './group-status.ts';
+import type { GroupStatus, GroupStatusCalculator, GroupPartitionStatus } from './group-status.ts';
 import type { LagHistory } from './lag-history.ts';
 
 /** Limit for the partitions that get metric series of their own, over all groups. */
@@ -252,7 +252,7 @@ export class GroupMonitor {
       () =>
         all()
           .flatMap(({ group, members }) =>
-            problemsOf(members)
+            consumerProblemsOf(members)
               .filter(({ cause }, at, sorted) => cause !== sorted[at - 1]?.cause)
               .map((problem) => measured(group, problem)),
           )
@@ -265,10 +265,10 @@ export class GroupMonitor {
     const measure = (
       name: string,
       help: string,
-      pick: (partition: PartitionStatus) => number | undefined,
+      pick: (partition: GroupPartitionStatus) => number | undefined,
     ): void =>
       metrics.measure(name, help, () => {
-        const found: Measured[] = [];
+        const found: MetricMeasurement[] = [];
         for (const { group, partitions } of this.#statuses.slice(0, this.#options.groupsMax)) {
           // Either all partitions of a group get series or none, because a subset would be
           // misleading.
@@ -331,23 +331,23 @@ export class GroupMonitor {
 
 const labelsOf = (
   group: string,
-  { topic, partition }: PartitionStatus,
+  { topic, partition }: GroupPartitionStatus,
 ): Readonly<Record<string, string>> => ({ group, topic, partition: String(partition) });
 
 const measured = (
   group: string,
   { cause, topic = '', partition, offset, forMs }: ReaderProblem,
-): Measured => ({
+): MetricMeasurement => ({
   labels: { group, cause, topic, partition: `${partition ?? ''}`, offset: `${offset ?? ''}` },
   value: forMs / 1000,
 });
 
 /** Returns the cause that a partition's owner reports for it, or else the owner's main one. Empty if it reports none. */
 function causeIn(
-  { topic, partition, memberId }: PartitionStatus,
+  { topic, partition, memberId }: GroupPartitionStatus,
   members: GroupStatus['members'],
 ): string {
-  const problems = problemsOf(members.filter((member) => member.memberId === memberId));
+  const problems = consumerProblemsOf(members.filter((member) => member.memberId === memberId));
   const own = problems.find((each) => each.topic === topic && each.partition === partition);
   return (own ?? problems[0])?.cause ?? '';
 }

@@ -15,7 +15,7 @@ import type {
   FetchOffsets,
   FetchedOffset,
   GroupCalls,
-  OffsetRefusal,
+  OffsetCommitRefusal,
   TopicPartitions,
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
@@ -23,8 +23,8 @@ import type { SingleGroupCallKind } from '@relevo/node/coordinators/group-host';
 import type { AccessControl } from '@relevo/services/core/access';
 import { auditActorOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Operation } from '@relevo/services/core/operations';
-import { checkCount } from '@relevo/services/core/request-limits';
+import type { AclGuardedOperation } from '@relevo/services/core/operations';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 
 /**
  * The group coordinator calls that clients may make. The excluded calls are internal to brokers.
@@ -44,7 +44,7 @@ export type SendToCoordinator<Kind extends ClientGroupCall> = (
 ) => Promise<GroupCalls[Kind][1]>;
 
 interface Rule<Kind extends ClientGroupCall> {
-  readonly operation: Operation;
+  readonly operation: AclGuardedOperation;
   /** Whether the audit log records the call. Default: no. */
   readonly isAdministrative?: true;
   /**
@@ -53,7 +53,7 @@ interface Rule<Kind extends ClientGroupCall> {
    */
   readonly run?: (
     request: GroupCalls[Kind][0],
-    rights: TopicRights,
+    rights: CallerTopicRights,
     send: SendToCoordinator<Kind>,
     catalog: TopicCatalog,
   ) => Promise<GroupCalls[Kind][1]>;
@@ -70,8 +70,8 @@ export const GROUP_CALL_ACL_RULES: { readonly [Kind in ClientGroupCall]: Rule<Ki
     operation: 'joinGroup',
     run: async (request, rights, send) => {
       const { subscription, owned } = request;
-      checkCount('topics', subscription?.topics?.length ?? 0);
-      checkCount('partitions', entriesIn(owned));
+      checkRequestEntryCount('topics', subscription?.topics?.length ?? 0);
+      checkRequestEntryCount('partitions', entriesIn(owned));
       rights.check(subscription?.topics);
       return send({ actor: rights.actor, ...request });
     },
@@ -106,8 +106,8 @@ export const GROUP_CALL_ACL_RULES: { readonly [Kind in ClientGroupCall]: Rule<Ki
     operation: 'deleteOffsets',
     isAdministrative: true,
     run: async ({ group, topics: named }, rights, send, catalog) => {
-      checkCount('partitions', entriesIn(named));
-      const refusals: OffsetRefusal[] = [];
+      checkRequestEntryCount('partitions', entriesIn(named));
+      const refusals: OffsetCommitRefusal[] = [];
       const topics = named.flatMap(({ topic, partitions }) => {
         const refusal = rights.refusal(topic);
         const count = refusal === undefined ? (catalog.find(topic)?.partitionCount ?? 0) : 0;
@@ -146,13 +146,13 @@ const UNKNOWN_PARTITION = {
 } as const;
 
 /** The caller's rights on the topics of one request. */
-export class TopicRights {
+export class CallerTopicRights {
   readonly actor: Actor;
   readonly allows: (named: Pick<TopicPartitions, 'topic'>) => boolean;
   /** Returns the authorization error for a topic, or undefined if the operation is allowed. */
   readonly refusal: (topic: string) => ApiError | undefined;
 
-  constructor(access: AccessControl, caller: Caller, operation: Operation) {
+  constructor(access: AccessControl, caller: Caller, operation: AclGuardedOperation) {
     this.actor = auditActorOf(caller);
     this.allows = ({ topic }) => access.allows(caller, operation, 'topic', topic);
     this.refusal = (topic) => access.refusal(caller, operation, 'topic', topic);
@@ -183,13 +183,13 @@ export class TopicRights {
  */
 export async function commitAuthorizedOffsets<Commit extends CommitOffsets>(
   request: Commit,
-  rights: TopicRights,
-  send: (allowed: Commit) => Promise<readonly OffsetRefusal[]>,
-): Promise<readonly OffsetRefusal[]> {
-  checkCount('offsets', request.offsets.length);
+  rights: CallerTopicRights,
+  send: (allowed: Commit) => Promise<readonly OffsetCommitRefusal[]>,
+): Promise<readonly OffsetCommitRefusal[]> {
+  checkRequestEntryCount('offsets', request.offsets.length);
   const refused = rights.refusals(request.offsets);
   if (refused.size === 0) return send(request);
-  const refusals = request.offsets.flatMap(({ topic, partition }): OffsetRefusal[] => {
+  const refusals = request.offsets.flatMap(({ topic, partition }): OffsetCommitRefusal[] => {
     const refusal = refused.get(topic);
     return refusal ? [{ topic, partition, code: refusal.code, message: refusal.message }] : [];
   });
@@ -205,10 +205,10 @@ export interface AuthorizedOffsets {
 
 export async function fetchAuthorizedOffsets(
   request: FetchOffsets,
-  rights: TopicRights,
+  rights: CallerTopicRights,
   send: SendToCoordinator<'fetchOffsets'>,
 ): Promise<AuthorizedOffsets> {
-  checkCount('partitions', entriesIn(request.topics));
+  checkRequestEntryCount('partitions', entriesIn(request.topics));
   const refusals = rights.refusals(request.topics ?? []);
   return { offsets: (await send(request)).filter(rights.allows), refusals };
 }

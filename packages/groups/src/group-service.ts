@@ -10,13 +10,16 @@ import type {
   GroupSummary,
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
-import type { LocalCallOptions, LocatedCoordinator } from '@relevo/node/coordinators/coordinators';
+import type {
+  LocalCoordinatorCallOptions,
+  LocatedCoordinator,
+} from '@relevo/node/coordinators/coordinators';
 import type { GroupCoordinatorAccess, ListedGroups } from '@relevo/node/coordinators/group-host';
 import { isForwardedGroupCall } from '@relevo/node/peers/calls/groups';
 import type { ForwardedGroupCall } from '@relevo/node/peers/calls/groups';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { GROUP_CALL_ACL_RULES, TopicRights, fetchAuthorizedOffsets } from './group-rules.ts';
+import { GROUP_CALL_ACL_RULES, CallerTopicRights, fetchAuthorizedOffsets } from './group-rules.ts';
 import type { AuthorizedOffsets, ClientGroupCall, SendToCoordinator } from './group-rules.ts';
 
 export interface GroupServiceDeps {
@@ -64,7 +67,7 @@ export class GroupService {
     caller: Caller,
     kind: Kind,
     request: GroupCalls[Kind][0],
-    options?: LocalCallOptions,
+    options?: LocalCoordinatorCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
     return this.callWith(caller, kind, request, (allowed) => this.#here(kind, allowed, options));
   }
@@ -121,7 +124,7 @@ export class GroupService {
   #here<Kind extends ClientGroupCall>(
     kind: Kind,
     request: GroupCalls[Kind][0],
-    options?: LocalCallOptions,
+    options?: LocalCoordinatorCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
     const { groups } = this.#deps;
     if (this.forwarding !== this || !isForwardedGroupCall(kind))
@@ -134,11 +137,11 @@ export class GroupService {
    * Returns the caller's rights on topics for a call. Throws if the caller may not make this call
    * for the group.
    */
-  #rights(caller: Caller, kind: ClientGroupCall, group: string): TopicRights {
+  #rights(caller: Caller, kind: ClientGroupCall, group: string): CallerTopicRights {
     const { access } = this.#deps;
     const { operation } = GROUP_CALL_ACL_RULES[kind];
     access.check(caller, operation, 'group', group);
-    return new TopicRights(access, caller, operation);
+    return new CallerTopicRights(access, caller, operation);
   }
 
   #visible<Group extends GroupSummary>(caller: Caller, groups: readonly Group[]): readonly Group[] {
@@ -153,7 +156,7 @@ export const clientIdentityOf = ({ clientId, address }: Caller): Client => ({
   host: address.replace(/:\d+$/, ''),
 });
 
-export const NO_MEMBER: {
+export const NO_GROUP_MEMBERSHIP: {
   readonly memberId: string;
   readonly memberEpoch: number;
   readonly instanceId: undefined;

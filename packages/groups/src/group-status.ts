@@ -16,7 +16,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type {
   GroupDescription,
   MemberDescription,
-  PartitionDescription,
+  GroupPartitionDescription,
 } from '@relevo/coordination/groups/group-calls';
 import type {
   TransactionDescription,
@@ -25,7 +25,7 @@ import type {
 import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { positionName } from './backlog-client.ts';
+import { readPositionName } from './backlog-client.ts';
 import type { BacklogClient, LogEnds, ReadPosition, UnreadRecord } from './backlog-client.ts';
 import { TimestampOffsetCache } from './timestamp-offset-cache.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
@@ -49,7 +49,7 @@ const START_MS = 2_000;
 const BLOCKED_MS = 5_000;
 const UNASSIGNED = { memberId: undefined, assignedMs: 0, reason: '', committed: undefined };
 
-export interface PartitionStatus extends PartitionDescription {
+export interface GroupPartitionStatus extends GroupPartitionDescription {
   /** The start and end of the partition's log, or undefined if the leader did not answer. */
   readonly log: LogEnds | undefined;
   /** The number of unread records. Undefined if there is no committed offset, or the leader did not answer. */
@@ -76,7 +76,7 @@ export interface PartitionStall {
 }
 
 export interface GroupStatus extends Omit<GroupDescription, 'partitions'> {
-  readonly partitions: readonly PartitionStatus[];
+  readonly partitions: readonly GroupPartitionStatus[];
 }
 
 export interface GroupStatusCalculatorDeps {
@@ -92,7 +92,7 @@ export interface GroupStatusCalculatorDeps {
   };
 }
 
-interface Behind extends PartitionStatus {
+interface Behind extends GroupPartitionStatus {
   lag: number | undefined;
   lagMs: number | undefined;
   stall: PartitionStall | undefined;
@@ -174,7 +174,7 @@ export class GroupStatusCalculator {
       const members = new Map(status.members.map((member) => [member.memberId, member]));
       for (const at of status.partitions) {
         const next = positions.get(at);
-        const first = next && unread.get(positionName(next));
+        const first = next && unread.get(readPositionName(next));
         if (first !== undefined) refine(at, first, nowMs);
         if (isPausedBy(members.get(at.memberId ?? ''), at)) continue;
         at.blockedBy = this.#blockerOf(at, first, nowMs);
@@ -193,7 +193,7 @@ export class GroupStatusCalculator {
    */
   #withAllPartitions(description: GroupDescription): GroupDescription {
     const { topicsByName } = this.#deps.image();
-    const topics = new Map<string, Map<number, PartitionDescription>>();
+    const topics = new Map<string, Map<number, GroupPartitionDescription>>();
     for (const at of description.partitions)
       topics.set(at.topic, (topics.get(at.topic) ?? new Map()).set(at.partition, at));
     const partitions = [...topics].flatMap(([topic, known]) => {
@@ -251,7 +251,7 @@ export class GroupStatusCalculator {
     const earlier = this.#earlierUnread;
     const unknown: ReadPosition[] = [];
     for (const [{ log }, next] of positions) {
-      const name = positionName(next);
+      const name = readPositionName(next);
       const known = unread.get(name) ?? earlier.get(name);
       // A cached lookup of the group's first unread record stays valid, unless it found no record
       // and the log extends beyond the offset where it stopped (`emptyTo`).
@@ -333,7 +333,7 @@ export class GroupStatusCalculator {
       ...status,
       partitions: status.partitions.map((at) => {
         if (at.stall === undefined) return at;
-        const first = found.get(positionName({ ...at, offset: at.stall.offset }));
+        const first = found.get(readPositionName({ ...at, offset: at.stall.offset }));
         // Report the offset of the first unread record. It is above the committed offset if that
         // points at a transaction marker, or at a record that compaction has removed.
         const offset = first?.recordOffset ?? at.stall.offset;
@@ -369,7 +369,7 @@ function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number)
  * this runs for each partition of each group, and a spread takes many times as long.
  */
 function compare(
-  { topic, partition, memberId, assignedMs, reason, committed }: PartitionDescription,
+  { topic, partition, memberId, assignedMs, reason, committed }: GroupPartitionDescription,
   log: LogEnds | undefined,
 ): Behind {
   // Records that retention has deleted cannot be read any more, so they are not part of the lag.

@@ -1,6 +1,6 @@
 /** The recent lag of the groups that this broker coordinates. It is in memory only, so a failover starts it anew. */
 import { totalLag } from '@relevo/domain/group-lag';
-import { problemsOf } from '@relevo/domain/reader-report';
+import { consumerProblemsOf } from '@relevo/domain/reader-report';
 import type { GroupLag } from '@relevo/node/peers/calls/inspection';
 import type { GroupStatus } from './group-status.ts';
 
@@ -21,7 +21,7 @@ export class LagHistory {
 
   #next({ group, members, partitions }: GroupStatus, timeMs: number): GroupLag {
     const before = this.#groups.get(group);
-    const total = { ...totalLag(partitions), cause: problemsOf(members)[0]?.cause };
+    const total = { ...totalLag(partitions), cause: consumerProblemsOf(members)[0]?.cause };
     const { lag, maxLag, lagMs, unavailablePartitions } = total;
     // Add no sample to the lag history if a partition's leader did not answer: without that
     // partition's lag, the total would drop, and look like progress.

@@ -9,11 +9,11 @@ import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo
 import type {
   ConsumerHeartbeat,
   MemberInEpoch,
-  RenewalAnswers,
+  MemberRenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import type { MemberAnswer, MemberCall } from '@relevo/node/peers/calls/groups';
+import type { GroupMemberAnswer, GroupMemberCall } from '@relevo/node/peers/calls/groups';
 import type { AccessControl } from '@relevo/services/core/access';
 import { auditActorOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
@@ -33,8 +33,8 @@ export const MEMBER_STREAM_IDLE_MS = 4_000;
  */
 const TELL_EVERY_MS = 250;
 
-export type { MemberAnswer, MemberCall };
-export type MemberLink = Omit<MessageStream<MemberAnswer>, 'queuedBytes'>;
+export type { GroupMemberAnswer, GroupMemberCall };
+export type MemberAnswerStream = Omit<MessageStream<GroupMemberAnswer>, 'queuedBytes'>;
 
 export interface MemberStreamDeps {
   readonly clock: Clock;
@@ -46,40 +46,40 @@ export interface MemberStreamDeps {
 }
 
 /** The group member that a stream belongs to. It is known from the first heartbeat on. */
-export interface StreamMember {
+export interface StreamedGroupMember {
   readonly group: string;
   readonly memberId: string;
 }
 
 export interface MemberRegistry {
   /** Registers the stream as the member's current one, when its first heartbeat has arrived. */
-  joined(stream: MemberStream, member: StreamMember): void;
+  joined(stream: MemberStream, member: StreamedGroupMember): void;
   /** Renews the sessions of these members. That counts as a heartbeat on each member's stream. */
-  renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers>;
+  renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<MemberRenewalAnswers>;
   /**
    * Called when a group member's stream has ended. `isAway` is true if the member has disconnected,
    * rather than the broker closing the stream or a timeout.
    */
-  ended(stream: MemberStream, member: StreamMember, isAway: boolean): void;
+  ended(stream: MemberStream, member: StreamedGroupMember, isAway: boolean): void;
   /**
    * Whether the member that ended this stream is still disconnected. False if the member has
    * reconnected, or if this broker has stopped being the group's coordinator at any time since.
    */
-  isAway(stream: MemberStream, member: StreamMember): boolean;
+  isAway(stream: MemberStream, member: StreamedGroupMember): boolean;
   /**
    * Called when a member's disconnect need not be reported to the coordinator any more, because the
    * member was removed or the group has a new coordinator.
    */
-  told(stream: MemberStream, member: StreamMember): void;
+  told(stream: MemberStream, member: StreamedGroupMember): void;
 }
 
-export class MemberStream implements StreamEvents<MemberCall> {
+export class MemberStream implements StreamEvents<GroupMemberCall> {
   readonly #deps: MemberStreamDeps;
   readonly #registry: MemberRegistry;
-  readonly #stream: MemberLink;
+  readonly #stream: MemberAnswerStream;
   readonly #caller: Caller;
   readonly #client: Pick<ConsumerHeartbeat, 'caller' | 'actor'>;
-  #member: StreamMember | undefined;
+  #member: StreamedGroupMember | undefined;
   /**
    * The member epoch from the last heartbeat answer, or undefined if the member is not in the
    * group.
@@ -97,7 +97,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
   constructor(
     caller: Caller,
     client: Caller,
-    stream: MemberLink,
+    stream: MemberAnswerStream,
     deps: MemberStreamDeps,
     registry: MemberRegistry,
   ) {
@@ -136,7 +136,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     return true;
   }
 
-  onMessage(call: MemberCall): void {
+  onMessage(call: GroupMemberCall): void {
     this.#lastMessageMs = this.#deps.clock.monotonicMs();
     this.#inFlight += 1;
     this.#review();
@@ -187,12 +187,12 @@ export class MemberStream implements StreamEvents<MemberCall> {
     );
   }
 
-  #retryDisconnectReport(member: StreamMember, isNeeded: boolean): void {
+  #retryDisconnectReport(member: StreamedGroupMember, isNeeded: boolean): void {
     if (isNeeded) this.#deps.timers.after(TELL_EVERY_MS, () => this.#reportDisconnect());
     else this.#registry.told(this, member);
   }
 
-  #answer(response: MemberAnswer): void {
+  #answer(response: GroupMemberAnswer): void {
     this.#inFlight -= 1;
     this.#send(response);
     this.#sendAssignmentNotice();
@@ -201,7 +201,12 @@ export class MemberStream implements StreamEvents<MemberCall> {
     else if (this.#isHalfClosed && this.#inFlight === 0) this.#stream.end();
   }
 
-  async #ask({ correlationId, heartbeat, commit, renewal }: MemberCall): Promise<MemberAnswer> {
+  async #ask({
+    correlationId,
+    heartbeat,
+    commit,
+    renewal,
+  }: GroupMemberCall): Promise<GroupMemberAnswer> {
     const { groupService } = this.#deps;
     const caller = this.#caller;
     if (heartbeat !== undefined) {
@@ -222,7 +227,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     return { correlationId, commit: await groupService.callHere(caller, 'commitOffsets', request) };
   }
 
-  #refusal(correlationId: number, thrown: unknown): MemberAnswer {
+  #refusal(correlationId: number, thrown: unknown): GroupMemberAnswer {
     if (!(thrown instanceof ApiError)) {
       const { group } = this.#member ?? {};
       this.#deps.logger.error('a call of a member failed', { group, error: messageOf(thrown) });
@@ -231,7 +236,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     return { correlationId, error: { code, message: messageOf(thrown) } };
   }
 
-  #memberOf({ group, memberId }: StreamMember): StreamMember {
+  #memberOf({ group, memberId }: StreamedGroupMember): StreamedGroupMember {
     const member = this.#member;
     if (member === undefined) {
       // Check ACLs before registering this stream, or any client could replace a member's stream.
@@ -247,7 +252,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     throw new ApiError('INVALID_REQUEST', message);
   }
 
-  #send(response: MemberAnswer): void {
+  #send(response: GroupMemberAnswer): void {
     if (!this.#stream.send(response)) this.#isBlocked = true;
   }
 

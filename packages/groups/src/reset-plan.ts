@@ -1,15 +1,15 @@
 /** Where an offset reset moves a partition's committed offset, in a preview or a real reset. */
 
-export type ResetTarget =
+export type OffsetResetTarget =
   | { readonly kind: 'earliest' | 'latest' }
   | { readonly kind: 'offset'; readonly offset: number }
   /** Moves to the first record at or after this time, in ms since 1970. */
   | { readonly kind: 'time'; readonly timestampMs: number }
   /** Moves relative to the committed offset; a negative `by` moves back. */
   | { readonly kind: 'shift'; readonly by: number }
-  | { readonly kind: 'exact'; readonly offsets: readonly ExactOffset[] };
+  | { readonly kind: 'exact'; readonly offsets: readonly ExplicitResetOffset[] };
 
-export interface ExactOffset {
+export interface ExplicitResetOffset {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
@@ -24,7 +24,7 @@ export interface LogBounds {
   readonly atTime: number;
 }
 
-export interface PlannedOffset {
+export interface PlannedResetOffset {
   readonly after: number;
   /** A remark for the operator, such as that the wanted offset is outside the log. May be empty. */
   readonly note: string;
@@ -35,11 +35,11 @@ export interface PlannedOffset {
  * any. `exact` is the requested offset, if the reset lists one for each partition.
  */
 export function planOffsetReset(
-  target: ResetTarget,
+  target: OffsetResetTarget,
   committed: number | undefined,
   bounds: LogBounds,
   exact?: number,
-): PlannedOffset | { readonly refused: string } {
+): PlannedResetOffset | { readonly refused: string } {
   const { earliest, latest, atTime } = bounds;
   switch (target.kind) {
     case 'earliest':
@@ -61,7 +61,7 @@ export function planOffsetReset(
   }
 }
 
-function within(wanted: number, earliest: number, latest: number): PlannedOffset {
+function within(wanted: number, earliest: number, latest: number): PlannedResetOffset {
   if (wanted < earliest) {
     return { after: earliest, note: `the log starts at ${earliest}, not ${wanted}` };
   }

@@ -4,11 +4,11 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicPartitions } from '@relevo/coordination/groups/group-calls';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from './log-offset-lookup.ts';
 import type { LogOffsetLookup } from './log-offset-lookup.ts';
 import { planOffsetReset } from './reset-plan.ts';
-import type { ExactOffset, LogBounds, ResetTarget } from './reset-plan.ts';
+import type { ExplicitResetOffset, LogBounds, OffsetResetTarget } from './reset-plan.ts';
 
 /** The most partitions whose offsets are looked up concurrently for an offset reset. */
 const LOOK_UPS_MAX = 500;
@@ -22,12 +22,12 @@ export interface OffsetReset {
    * empty partition list stands for all its partitions.
    */
   readonly topics: readonly NamedTopicPartitions[];
-  readonly to: ResetTarget;
+  readonly to: OffsetResetTarget;
   /** Whether to apply the reset. If false, it is only planned. */
   readonly execute: boolean;
 }
 
-export interface ResetPartition {
+export interface PartitionOffsetResetPlan {
   readonly topic: string;
   readonly partition: number;
   /** The committed offset before the reset, or undefined if there was none. */
@@ -40,7 +40,7 @@ export interface ResetPartition {
   readonly message: string;
 }
 
-type PresentOffset = Pick<ExactOffset, 'topic' | 'partition' | 'offset'>;
+type PresentOffset = Pick<ExplicitResetOffset, 'topic' | 'partition' | 'offset'>;
 
 export interface OffsetResetPlannerDeps {
   readonly image: () => ClusterImage;
@@ -58,13 +58,13 @@ export class OffsetResetPlanner {
   async plan(
     { topics, to }: Pick<OffsetReset, 'topics' | 'to'>,
     present: readonly PresentOffset[],
-  ): Promise<readonly ResetPartition[]> {
+  ): Promise<readonly PartitionOffsetResetPlan[]> {
     checkTarget(to);
     const known = byName(present);
-    const exact = explicitOffsets(to);
+    const exact = explicitResetOffsets(to);
     const wanted = this.#wanted(topics, to, present);
-    checkCount('partitions', wanted.length);
-    const plans: ResetPartition[] = [];
+    checkRequestEntryCount('partitions', wanted.length);
+    const plans: PartitionOffsetResetPlan[] = [];
     for (let at = 0; at < wanted.length; at += LOOK_UPS_MAX) {
       const some = wanted.slice(at, at + LOOK_UPS_MAX).map(async ({ topic, partition }) => {
         const name = partitionName(topic, partition);
@@ -91,7 +91,7 @@ export class OffsetResetPlanner {
 
   #wanted(
     topics: readonly NamedTopicPartitions[],
-    to: ResetTarget,
+    to: OffsetResetTarget,
     present: readonly PresentOffset[],
   ): readonly { readonly topic: string; readonly partition: number }[] {
     const chosen = topics.flatMap(({ topic, partitions }) =>
@@ -120,7 +120,7 @@ export class OffsetResetPlanner {
     throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', `topic "${topic}" does not exist`);
   }
 
-  async #bounds(topic: string, partition: number, to: ResetTarget): Promise<LogBounds> {
+  async #bounds(topic: string, partition: number, to: OffsetResetTarget): Promise<LogBounds> {
     const { offsets } = this.#deps;
     const atTime =
       to.kind === 'time' ? await offsets.find(topic, partition, to.timestampMs) : LATEST_TIMESTAMP;
@@ -132,7 +132,7 @@ export class OffsetResetPlanner {
   }
 }
 
-export function checkResetPlans(plans: readonly ResetPartition[]): void {
+export function checkOffsetResetPlans(plans: readonly PartitionOffsetResetPlan[]): void {
   const failed = plans.find(({ error }) => error !== 'NONE');
   if (failed === undefined) return;
   const { topic, partition, error, message } = failed;
@@ -146,13 +146,14 @@ export function checkResetPlans(plans: readonly ResetPartition[]): void {
  * Returns the offsets that an offset reset lists explicitly, keyed by `partitionName`. The map is
  * empty for other kinds of reset, such as to a time.
  */
-export const explicitOffsets = (to: ResetTarget): ReadonlyMap<string, ExactOffset> =>
-  byName(to.kind === 'exact' ? to.offsets : []);
+export const explicitResetOffsets = (
+  to: OffsetResetTarget,
+): ReadonlyMap<string, ExplicitResetOffset> => byName(to.kind === 'exact' ? to.offsets : []);
 
 const byName = <Offset extends PresentOffset>(offsets: readonly Offset[]): Map<string, Offset> =>
   new Map(offsets.map((one) => [partitionName(one.topic, one.partition), one]));
 
-function checkTarget(to: ResetTarget): void {
+function checkTarget(to: OffsetResetTarget): void {
   const wrong =
     (to.kind === 'offset' && to.offset < 0 && `offset ${to.offset} is below 0`) ||
     (to.kind === 'time' && to.timestampMs < 0 && `time ${to.timestampMs} is before 1970`);

@@ -12,7 +12,11 @@ import {
 } from '@relevo/rpc/gen/client/groups';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { ConsumeRequest } from '@relevo/services/relay/records';
-import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
+import {
+  SimulatedCluster,
+  addressOf,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { GroupService } from '#compiled/group-service';
@@ -122,8 +126,8 @@ test(
   'nothing is read before the offset is committed where the group starts',
   scenario(async (world, caller, client) => {
     const setBlocked = (isBlocked: boolean): void => {
-      world.network.setBlocked(GATEWAY, hostOf(0), isBlocked);
-      world.network.setBlocked(hostOf(0), GATEWAY, isBlocked);
+      world.network.setBlocked(GATEWAY, simulatedBrokerHost(0), isBlocked);
+      world.network.setBlocked(simulatedBrokerHost(0), GATEWAY, isBlocked);
     };
     setBlocked(true);
     caller.answer(7);

@@ -2,13 +2,13 @@
 import type {
   GroupDescription,
   MemberDescription,
-  PartitionDescription,
+  GroupPartitionDescription,
 } from '@relevo/coordination/groups/group-calls';
 import { fetchBacklogs } from '@relevo/node/peers/backlog-calls';
 import { BrokerConnections } from '@relevo/node/peers/broker-connections';
 import { BacklogClient } from '#compiled/backlog-client';
 import { GroupStatusCalculator } from '#compiled/group-status';
-import type { PartitionStatus } from '#compiled/group-status';
+import type { GroupPartitionStatus } from '#compiled/group-status';
 import { planOffsetReset } from '#compiled/reset-plan';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../../server/test/partitions/partition-world.ts';
@@ -31,7 +31,7 @@ const MEMBER: MemberDescription = {
   classic: undefined,
 };
 
-type Committed = NonNullable<PartitionDescription['committed']>;
+type Committed = NonNullable<GroupPartitionDescription['committed']>;
 
 function groupAt(
   offset: number,
@@ -58,7 +58,7 @@ async function statusOf(
   world: PartitionWorld,
   { ports }: TestClient,
   description: GroupDescription,
-): Promise<PartitionStatus> {
+): Promise<GroupPartitionStatus> {
   const deps = { ...ports, image: () => world.image };
   const backlogs = new BacklogClient({ ...deps, ask: fetchBacklogs(new BrokerConnections(deps)) });
   const find = async (topic: string, partition: number, fromMs: number): Promise<number> => {
@@ -97,7 +97,7 @@ test('lag is counted in records and in time, from the first record that the grou
 
 test('markers, aborted records and an open transaction do not make a group stalled', () =>
   withOrders([1], async (world, client) => {
-    const later = async (): Promise<PartitionStatus> => {
+    const later = async (): Promise<GroupPartitionStatus> => {
       await world.world.sleep(STALL_MS + 1_000);
       return statusOf(world, client, groupAt(1));
     };

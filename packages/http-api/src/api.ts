@@ -1,6 +1,6 @@
 /** All routes of the HTTP API. Their names are the operation ids in the OpenAPI document. */
 import type { z } from 'zod';
-import type { newRecord, problem, record } from './route.ts';
+import type { newRecordSchema, problemDetailsSchema, apiRecordSchema } from './route.ts';
 import { BACKUP_ROUTES } from './routes/backups.ts';
 import { CLUSTER_ROUTES } from './routes/cluster.ts';
 import { DEAD_LETTER_ROUTES } from './routes/dead-letters.ts';
@@ -47,13 +47,13 @@ export const ROUTES: Routes = {
 
 export type RouteName = keyof Routes;
 /** The input of a route as a caller sends it. `CheckedInput` is the same with the defaults filled in. */
-export type Input<Name extends RouteName> = z.input<Routes[Name]['input']>;
+export type HttpRouteInput<Name extends RouteName> = z.input<Routes[Name]['input']>;
 export type CheckedInput<Name extends RouteName> = z.output<Routes[Name]['input']>;
-export type Output<Name extends RouteName> = Frozen<z.output<Routes[Name]['output']>>;
+export type HttpRouteOutput<Name extends RouteName> = Frozen<z.output<Routes[Name]['output']>>;
 
-export type Problem = z.output<typeof problem>;
-export type ApiRecord = Frozen<z.output<typeof record>>;
-export type NewRecord = z.input<typeof newRecord>;
+export type HttpProblemDetails = z.output<typeof problemDetailsSchema>;
+export type ApiRecord = Frozen<z.output<typeof apiRecordSchema>>;
+export type NewRecord = z.input<typeof newRecordSchema>;
 
 type Frozen<Value> = Value extends object
   ? { readonly [Key in keyof Value]: Frozen<Value[Key]> }

@@ -1,5 +1,5 @@
 /** Works on JSON as text, because JSON.parse would round 9007199254740993, and turn 1.10 into 1.1. */
-import { JSON_VALUES_MAX, NESTING_MAX } from './limits.ts';
+import { JSON_VALUES_MAX, JSON_NESTING_MAX } from './limits.ts';
 
 /** Calls `see` for each of `{}[]:,` outside strings, with its nesting depth: 1 for the outermost brackets. */
 function scan(json: string, see: (character: string, at: number, depth: number) => void): void {
@@ -38,7 +38,7 @@ function membersOf(json: string): ReadonlyMap<unknown, string> {
 }
 
 /** Returns a function that gives the raw JSON text of a property or array item. Its first call scans the JSON. */
-export function lazyRawMembers(json: () => string): (name: string | number) => string {
+export function lazyRawJsonMembers(json: () => string): (name: string | number) => string {
   let members: ReadonlyMap<unknown, string> | undefined;
   return (name) => (members ??= membersOf(json())).get(name) ?? '';
 }
@@ -51,7 +51,7 @@ export function whyJsonTooComplex(json: string): string | undefined {
       values++;
     deepest = Math.max(deepest, depth);
   });
-  if (deepest > NESTING_MAX) return `it is nested more than ${NESTING_MAX} deep`;
+  if (deepest > JSON_NESTING_MAX) return `it is nested more than ${JSON_NESTING_MAX} deep`;
   return values > JSON_VALUES_MAX ? `it has more than ${JSON_VALUES_MAX} values` : undefined;
 }
 
@@ -66,7 +66,7 @@ export function losesPrecision(json: string): boolean {
 const significantDigits = (number: string): string | undefined =>
   /[1-9](\d*[1-9])?/.exec(number.replace(/\.|e.*/gi, ''))?.[0];
 
-/** Valid JSON that `jsonWithRaw` copies as it is. */
+/** Valid JSON that `stringifyWithRawJson` copies as it is. */
 export class RawJson {
   readonly text: string;
 
@@ -76,10 +76,10 @@ export class RawJson {
 }
 
 /** JSON.stringify for plain data. Node.js 20 has no JSON.rawJSON. */
-export function jsonWithRaw(value: unknown): string {
+export function stringifyWithRawJson(value: unknown): string {
   if (typeof value !== 'object' || value === null) return JSON.stringify(value);
   if (value instanceof RawJson) return value.text;
-  if (Array.isArray(value)) return `[${value.map(jsonWithRaw).join()}]`;
+  if (Array.isArray(value)) return `[${value.map(stringifyWithRawJson).join()}]`;
   const members = Object.entries(value).filter(([, member]) => member !== undefined);
-  return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${jsonWithRaw(member)}`).join()}}`;
+  return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${stringifyWithRawJson(member)}`).join()}}`;
 }

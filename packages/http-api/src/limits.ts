@@ -5,7 +5,7 @@ const MIB = 1024 * 1024;
 export const RECORDS_BODY_BYTES_MAX: number = 16 * MIB;
 export const BODY_BYTES_MAX: number = MIB;
 /** The total size of the bodies of all requests in flight on one broker. */
-export const BODIES_BYTES_MAX: number = 256 * MIB;
+export const IN_FLIGHT_BODIES_BYTES_MAX: number = 256 * MIB;
 /** The accepted `Content-Encoding` values. The body size limit applies both before and after decompression. */
 export const CONTENT_CODINGS = ['gzip', 'deflate', 'br', 'zstd'] as const;
 export const CONTENT_CODINGS_MAX = 2;
@@ -14,16 +14,16 @@ export const TRACE_STATE_LENGTH_MAX = 512;
 export const JSON_VALUES_MAX = 1_000_000;
 export const IDEMPOTENCY_KEY_LENGTH_MAX = 255;
 /** The deepest nesting of objects and arrays in JSON. */
-export const NESTING_MAX = 256;
+export const JSON_NESTING_MAX = 256;
 export const RECORDS_MAX = 10_000;
 /** The most headers in one record. `HEADERS_MAX` limits those of all records in a request. */
 export const RECORD_HEADERS_MAX = 1_000;
 export const HEADERS_MAX = 100_000;
 /** The total size of the request headers that `keepHeaders` adds to one record. */
-export const KEPT_HEADER_BYTES_MAX: number = 8 * 1024;
+export const COPIED_HTTP_HEADER_BYTES_MAX: number = 8 * 1024;
 export const WAIT_MAX_MS = 60_000;
 /** The most partitions in a read cursor (a client's offsets in a topic), which must fit into an HTTP header. */
 export const CURSOR_PARTITIONS_MAX = 2_000;
 /** The most event streams that one broker serves at a time. */
-export const STREAMS_MAX = 1_000;
+export const HTTP_EVENT_STREAMS_MAX = 1_000;
 export const SCAN_MAX_MS = 10_000;

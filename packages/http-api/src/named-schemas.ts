@@ -2,20 +2,20 @@
 import { assert } from '@relevo/base/assert';
 import type { z } from 'zod';
 
-export type Schema = z.core.JSONSchema.BaseSchema;
+export type OpenApiJsonSchema = z.core.JSONSchema.BaseSchema;
 
-export class NamedSchemas {
-  readonly all: Record<string, Schema> = {};
+export class OpenApiNamedSchemas {
+  readonly all: Record<string, OpenApiJsonSchema> = {};
 
   /**
    * Replaces each object type in `schema` with a `$ref` to a named schema. The name is its `title`,
    * or is built from its path: an item of `topics` in `ListTopicsResponse` is
    * `ListTopicsResponseTopicsItem`.
    */
-  refer(schema: Schema, place: string): Schema {
+  refer(schema: OpenApiJsonSchema, place: string): OpenApiJsonSchema {
     const name = schema.title ?? capitalized(place);
     const { description, default: byDefault, ...rest } = schema;
-    const shape: Schema = rest;
+    const shape: OpenApiJsonSchema = rest;
     for (const key of ['items', 'additionalProperties', 'contentSchema'] as const) {
       const inner = schema[key];
       if (typeof inner === 'object' && !Array.isArray(inner))

@@ -3,19 +3,26 @@ import { VERSION } from '@relevo/base/version';
 import { z } from 'zod';
 import { ROUTES } from './api.ts';
 import { CONTENT_CODINGS } from './limits.ts';
-import { NamedSchemas } from './named-schemas.ts';
-import type { Schema } from './named-schemas.ts';
-import { hasJsonBody, problem, skipped, warnings } from './route.ts';
+import { OpenApiNamedSchemas } from './named-schemas.ts';
+import type { OpenApiJsonSchema } from './named-schemas.ts';
+import {
+  hasJsonBody,
+  problemDetailsSchema,
+  skippedRangesSchema,
+  warningsListSchema,
+} from './route.ts';
 import type { Route } from './route.ts';
 
 export function openApiDocument(): object {
-  const schemas = new NamedSchemas();
+  const schemas = new OpenApiNamedSchemas();
   const paths: Record<string, Record<string, object>> = {};
   for (const [name, route] of Object.entries<Route>(ROUTES)) {
     (paths[route.path] ??= {})[route.method.toLowerCase()] = operationOf(name, route, schemas);
   }
   const content = {
-    'application/problem+json': { schema: schemas.refer(schemaOf(problem), 'Problem') },
+    'application/problem+json': {
+      schema: schemas.refer(jsonSchemaOfZodType(problemDetailsSchema), 'Problem'),
+    },
   };
   return {
     openapi: '3.1.0',
@@ -38,15 +45,15 @@ export function openApiDocument(): object {
 }
 
 /** Converts a zod type to JSON Schema. `io: 'input'` allows unknown properties, so responses can gain fields. */
-export function schemaOf(type: z.ZodType): Schema {
+export function jsonSchemaOfZodType(type: z.ZodType): OpenApiJsonSchema {
   const { $schema: _, ...schema } = z.toJSONSchema(type, { io: 'input' });
   return schema;
 }
 
-function operationOf(operationId: string, route: Route, schemas: NamedSchemas): object {
+function operationOf(operationId: string, route: Route, schemas: OpenApiNamedSchemas): object {
   const { path, summary, input, output, headers = {}, isStream } = route;
   const isInPath = (name: string): boolean => path.includes(`{${name}}`);
-  const { properties = {}, required = [] } = schemaOf(input);
+  const { properties = {}, required = [] } = jsonSchemaOfZodType(input);
   const fields = Object.entries(properties)
     .filter(([name]) => isInPath(name) || !hasJsonBody(route))
     .map(([name, schema]) => ({
@@ -69,7 +76,7 @@ function operationOf(operationId: string, route: Route, schemas: NamedSchemas): 
     Object.fromEntries(
       Object.entries(types).map(([name, type]) => [
         name,
-        { schema: schemas.refer(schemaOf(type), operationId + role) },
+        { schema: schemas.refer(jsonSchemaOfZodType(type), operationId + role) },
       ]),
     );
   return {
@@ -96,7 +103,7 @@ function operationOf(operationId: string, route: Route, schemas: NamedSchemas): 
 /** Any response may have `warnings`, whether or not its route declares them. */
 const withWarnings = (output: z.ZodType): z.ZodType =>
   output instanceof z.ZodObject && !('warnings' in output.shape)
-    ? output.extend({ warnings })
+    ? output.extend({ warnings: warningsListSchema })
     : output;
 
 const eventOf = (message: z.ZodType): z.ZodType =>
@@ -105,8 +112,12 @@ const eventOf = (message: z.ZodType): z.ZodType =>
     id: z.string().optional(),
     data: z.string().meta({
       contentMediaType: 'application/json',
-      contentSchema: schemaOf(
-        z.union([message, z.strictObject({ warnings, skipped: skipped.optional() }), problem]),
+      contentSchema: jsonSchemaOfZodType(
+        z.union([
+          message,
+          z.strictObject({ warnings: warningsListSchema, skipped: skippedRangesSchema.optional() }),
+          problemDetailsSchema,
+        ]),
       ),
     }),
   });

@@ -6,7 +6,7 @@
  * object, and the timestamp as a date with a time zone.
  */
 import { closestSpelling } from '@relevo/base/closest-spelling';
-import { lazyRawMembers } from './json-text.ts';
+import { lazyRawJsonMembers } from './json-text.ts';
 import { parseTime } from './time.ts';
 
 type Header = readonly [name: string, value: Uint8Array | null];
@@ -43,13 +43,13 @@ export function recordFromJson(what: string, parsed: unknown, source: () => stri
   const fields = object(what, parsed, RECORD_FIELDS);
   if (fields['value'] === undefined)
     throw new TypeError('"value" is missing; use null for a tombstone');
-  const textOf = lazyRawMembers(source);
+  const textOf = lazyRawJsonMembers(source);
   return {
     key: bytes('key', fields['key'], fields['keyEncoding'], textOf),
     value: bytes('value', fields['value'], fields['valueEncoding'], textOf),
     headers: headers(
       fields['headers'],
-      lazyRawMembers(() => textOf('headers')),
+      lazyRawJsonMembers(() => textOf('headers')),
     ),
     timestamp: timestamp(fields),
     partition: wholeNumber(fields, 'partition'),
@@ -109,7 +109,7 @@ function headers(value: unknown, textOf: (name: string | number) => string): rea
         'value',
         fields['value'],
         fields['valueEncoding'],
-        lazyRawMembers(() => textOf(index)),
+        lazyRawJsonMembers(() => textOf(index)),
       ),
     ];
   });

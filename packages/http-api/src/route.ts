@@ -29,20 +29,20 @@ export const number = z.number();
 export const string = z.string();
 export const boolean = z.boolean();
 export const ids = z.array(number);
-export const nothing = z.object({});
+export const emptyObjectSchema = z.object({});
 
 /** A string in a request. Lone surrogates are rejected, because they cannot be encoded as UTF-8. */
 export const text = string
   .max(32_767)
   .refine((given) => !/\p{Surrogate}/u.test(given), 'has half of a surrogate pair');
 /** Text that is short enough to fit into a URL. */
-export const short = text.max(1_024);
-export const name = short.min(1);
+export const urlSafeLengthText = text.max(1_024);
+export const name = urlSafeLengthText.min(1);
 export const jobId = text.min(1).max(RECORD_ID_LENGTH_MAX);
 export const index = z.int32().min(0);
 export const offset = z.int().min(0);
 export const flag = boolean.default(false);
-export const execute = flag.describe('False: only show what would happen.');
+export const executeFlagSchema = flag.describe('False: only show what would happen.');
 export const waitMs = z
   .int()
   .min(0)
@@ -56,7 +56,7 @@ export const settingChanges = {
   unset: z.array(name).default([]).describe('Settings that go back to their defaults.'),
 };
 
-export const problem = z
+export const problemDetailsSchema = z
   .object({
     title: string,
     status: number,
@@ -66,17 +66,19 @@ export const problem = z
   })
   .meta({ title: 'Problem' });
 
-export const warnings = z
+export const warningsListSchema = z
   .array(string)
   .optional()
   .describe('What was done as asked, but was probably not meant. Missing if there is nothing.');
 
-export const values = z
+export const valueEncodingSchema = z
   .enum(['json', 'text', 'base64'])
   .default('json')
   .describe('How values are shown. Bytes that are not JSON fall back to text, and then to base64.');
 
-export const decode = flag.describe('Turn keys and values that have a schema id into JSON.');
+export const decodeFlagSchema = flag.describe(
+  'Turn keys and values that have a schema id into JSON.',
+);
 
 const decodedWith = z
   .object({
@@ -91,7 +93,7 @@ const decodedWith = z
 const decodeError = string
   .optional()
   .describe('Why it could not be decoded, and is shown as it is stored.');
-export const decoding = {
+export const SCHEMA_DECODING_PARAMETERS = {
   keySchema: decodedWith,
   keyError: decodeError,
   valueSchema: decodedWith,
@@ -103,7 +105,7 @@ const header = z
   .object({ key: string, value: string.nullable(), valueEncoding: encoding })
   .meta({ title: 'RecordHeader' });
 
-export const record = z
+export const apiRecordSchema = z
   .object({
     topic: string,
     partition: number,
@@ -118,11 +120,11 @@ export const record = z
       ),
     valueEncoding: encoding,
     headers: z.array(header),
-    ...decoding,
+    ...SCHEMA_DECODING_PARAMETERS,
   })
   .meta({ title: 'StoredRecord' });
 
-export const newRecord = z
+export const newRecordSchema = z
   .object({
     key: z.unknown().optional(),
     keyEncoding: encoding,
@@ -141,7 +143,7 @@ export const newRecord = z
   })
   .meta({ title: 'NewRecord' });
 
-export const skipped = z
+export const skippedRangesSchema = z
   .array(
     z
       .object({
@@ -155,7 +157,7 @@ export const skipped = z
   )
   .describe('The parts of the logs that were left out, and why.');
 
-export const job = z.object({
+export const jobStatusSchema = z.object({
   offset: number,
   state: z.enum(['unknown', 'waiting', 'delayed', 'held', 'accepted', 'failed', 'done']),
   isCancelled: boolean.optional().describe('True for a `done` job that was cancelled.'),

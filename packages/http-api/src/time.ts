@@ -16,7 +16,7 @@ export function parseTime(given: string): number | undefined {
 function timeMs(given: string): number {
   if (/^@\d+$/.test(given)) {
     const number = Number(given.slice(1));
-    return looksLikeSeconds(number) ? number * 1000 : number;
+    return timestampLooksLikeSeconds(number) ? number * 1000 : number;
   }
   const text = given
     .replace(/^(\d{4})[/.](\d\d)[/.](\d\d)/, '$1-$2-$3')
@@ -30,18 +30,18 @@ function timeMs(given: string): number {
 }
 
 /** Whether a timestamp is probably in seconds: that gives the years 2001 to 2286, but as ms it is in early 1970. */
-export const looksLikeSeconds = (timestamp: number): boolean =>
+export const timestampLooksLikeSeconds = (timestamp: number): boolean =>
   timestamp >= 1e9 && timestamp < 1e10;
 
 /** Returns the warning for a timestamp that seems to be in seconds instead of milliseconds. */
-export const secondsWarning = (ms: number, isExpired: boolean): string =>
+export const timestampInSecondsWarning = (ms: number, isExpired: boolean): string =>
   `timestamp ${ms} looks like seconds, but timestamps are in milliseconds: it is stored as ${new Date(ms).toISOString()}` +
   (isExpired ? ', and retention may delete the record at once' : '') +
   `; for ${new Date(ms * 1000).toISOString()}, write ${ms * 1000}`;
 
 /** Tells how to give `parameter` a time, to somebody who gave it a bare number. */
 export function timeFormatHint(parameter: string, given: number): string {
-  const ms = [given * 1000, given].find((one) => looksLikeSeconds(one / 1000));
+  const ms = [given * 1000, given].find((one) => timestampLooksLikeSeconds(one / 1000));
   return ms === undefined
     ? 'a time is written as 2026-11-21T08:00:00Z, or as @ and ms since 1970'
     : `for the time ${new Date(ms).toISOString()}, write ${parameter}=@${given}`;

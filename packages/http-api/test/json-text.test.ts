@@ -1,8 +1,8 @@
 import {
   RawJson,
   whyJsonTooComplex,
-  jsonWithRaw,
-  lazyRawMembers,
+  stringifyWithRawJson,
+  lazyRawJsonMembers,
 } from '@relevo/http-api/json-text';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -13,13 +13,15 @@ const value = fc.oneof(tricky, fc.jsonValue(), fc.dictionary(tricky, fc.array(tr
 test('the text of each member is found, whatever its strings contain', () =>
   fc.assert(
     fc.property(fc.dictionary(tricky, value), fc.nat(2), (object, indent) => {
-      const ofObject = lazyRawMembers(() => JSON.stringify(object, null, indent));
-      const ofArray = lazyRawMembers(() => JSON.stringify(Object.values(object), null, indent));
+      const ofObject = lazyRawJsonMembers(() => JSON.stringify(object, null, indent));
+      const ofArray = lazyRawJsonMembers(() => JSON.stringify(Object.values(object), null, indent));
       Object.entries(object).forEach(([name, member], index) => {
         expect(JSON.stringify(JSON.parse(ofObject(name)))).toBe(JSON.stringify(member));
         expect(ofArray(index)).toBe(ofObject(name));
       });
-      expect(jsonWithRaw([object, new RawJson('1.10')])).toBe(`[${JSON.stringify(object)},1.10]`);
+      expect(stringifyWithRawJson([object, new RawJson('1.10')])).toBe(
+        `[${JSON.stringify(object)},1.10]`,
+      );
     }),
   ));
 

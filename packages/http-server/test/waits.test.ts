@@ -6,7 +6,7 @@ import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { rangesToRead } from '../src/door/handlers/read-start.ts';
+import { offsetRangesToRead } from '../src/door/handlers/read-start.ts';
 
 const caller = {
   principal: ANONYMOUS,
@@ -83,7 +83,7 @@ test('-N counts offsets and warns, if the records cannot be counted in time', ()
     const lastTen = async () => {
       const warnings = new Set();
       const start = { topic, from: '-10', ranges, upTo: 'stable' } as const;
-      const [{ from, end }] = await rangesToRead(inspection, start, { warnings } as never);
+      const [{ from, end }] = await offsetRangesToRead(inspection, start, { warnings } as never);
       return { from, end, warnings: [...warnings] };
     };
     expect(await lastTen()).toEqual({ from: 4, end: 25, warnings: [] });

@@ -1,11 +1,16 @@
 /** Converts ACLs to and from the numeric codes of the Kafka protocol. In a filter, the code 1 matches anything. */
 import { ApiError } from '@relevo/base/errors';
-import { ACTIONS, KAFKA_RESOURCE_TYPES, RESOURCE_TYPES, coversName } from '@relevo/base/rights';
+import {
+  ACL_ACTIONS,
+  KAFKA_RESOURCE_TYPES,
+  ACL_RESOURCE_TYPES,
+  aclCoversResourceName,
+} from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import type { AclCreation } from './gen/create-acls-request.ts';
 import type { DeleteAclsFilter } from './gen/delete-acls-request.ts';
 
-export const ANY = 1;
+export const KAFKA_ACL_ANY_CODE = 1;
 /** Kafka's codes for ACL operations and resource types start at 2, after UNKNOWN and ANY. */
 const FIRST = 2;
 const PATTERN = { match: 2, literal: 3, prefixed: 4 };
@@ -15,9 +20,10 @@ export type AclBinding = Omit<AclCreation, 'resourcePatternType'> & {
   readonly patternType: number;
 };
 
-export const actionNumber = (action: Acl['action']): number => FIRST + ACTIONS.indexOf(action);
+export const kafkaAclOperationCode = (action: Acl['action']): number =>
+  FIRST + ACL_ACTIONS.indexOf(action);
 
-export const bindingOf = ({
+export const kafkaAclBindingOf = ({
   type,
   name,
   prefixed,
@@ -26,16 +32,16 @@ export const bindingOf = ({
   action,
   deny,
 }: Acl): AclBinding => ({
-  resourceType: FIRST + RESOURCE_TYPES.indexOf(type),
+  resourceType: FIRST + ACL_RESOURCE_TYPES.indexOf(type),
   resourceName: name,
   patternType: prefixed ? PATTERN.prefixed : PATTERN.literal,
   principal,
   host,
-  operation: actionNumber(action),
+  operation: kafkaAclOperationCode(action),
   permissionType: deny ? PERMISSION.deny : PERMISSION.allow,
 });
 
-export function aclOf({
+export function aclFromKafkaBinding({
   resourceType,
   resourceName: name,
   resourcePatternType,
@@ -44,7 +50,10 @@ export function aclOf({
   operation,
   permissionType,
 }: AclCreation): Acl {
-  const [type, action] = [KAFKA_RESOURCE_TYPES[resourceType - FIRST], ACTIONS[operation - FIRST]];
+  const [type, action] = [
+    KAFKA_RESOURCE_TYPES[resourceType - FIRST],
+    ACL_ACTIONS[operation - FIRST],
+  ];
   const [prefixed, deny] = [
     resourcePatternType === PATTERN.prefixed,
     permissionType === PERMISSION.deny,
@@ -60,12 +69,13 @@ export function aclOf({
   );
 }
 
-export function checkFilter(filter: DeleteAclsFilter): void {
-  const isKnown = (number: number, last: number): boolean => number >= ANY && number <= last;
+export function checkKafkaAclFilter(filter: DeleteAclsFilter): void {
+  const isKnown = (number: number, last: number): boolean =>
+    number >= KAFKA_ACL_ANY_CODE && number <= last;
   if (
-    isKnown(filter.resourceTypeFilter, ANY + KAFKA_RESOURCE_TYPES.length) &&
+    isKnown(filter.resourceTypeFilter, KAFKA_ACL_ANY_CODE + KAFKA_RESOURCE_TYPES.length) &&
     isKnown(filter.patternTypeFilter, PATTERN.prefixed) &&
-    isKnown(filter.operation, ANY + ACTIONS.length) &&
+    isKnown(filter.operation, KAFKA_ACL_ANY_CODE + ACL_ACTIONS.length) &&
     isKnown(filter.permissionType, PERMISSION.allow)
   )
     return;
@@ -85,13 +95,16 @@ export function matchesAclFilter(filter: DeleteAclsFilter, acl: Acl): boolean {
     (filter.hostFilter ?? acl.host) !== acl.host
   )
     return false;
-  if (name !== null && !(pattern === PATTERN.match ? coversName(acl, name) : name === acl.name))
+  if (
+    name !== null &&
+    !(pattern === PATTERN.match ? aclCoversResourceName(acl, name) : name === acl.name)
+  )
     return false;
-  const { resourceType, patternType, operation, permissionType } = bindingOf(acl);
+  const { resourceType, patternType, operation, permissionType } = kafkaAclBindingOf(acl);
   return (
-    [ANY, resourceType].includes(filter.resourceTypeFilter) &&
-    [ANY, PATTERN.match, patternType].includes(pattern) &&
-    [ANY, operation].includes(filter.operation) &&
-    [ANY, permissionType].includes(filter.permissionType)
+    [KAFKA_ACL_ANY_CODE, resourceType].includes(filter.resourceTypeFilter) &&
+    [KAFKA_ACL_ANY_CODE, PATTERN.match, patternType].includes(pattern) &&
+    [KAFKA_ACL_ANY_CODE, operation].includes(filter.operation) &&
+    [KAFKA_ACL_ANY_CODE, permissionType].includes(filter.permissionType)
   );
 }

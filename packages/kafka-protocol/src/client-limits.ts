@@ -5,7 +5,7 @@ import { MalformedMessage } from './versioned.ts';
  * one-byte items, which would take seconds and all memory to decode. This many take about 0.15 s.
  * They suffice to name the 100,000 partitions of the largest tested cluster, and its topics.
  */
-export const CLIENT_ITEMS_MAX = 150_000;
+export const KAFKA_MESSAGE_ITEMS_MAX = 150_000;
 
 /**
  * The size limit of a response, not counting records. A small request can ask for everything that a broker

@@ -3,7 +3,7 @@
  * with an int16 version. New versions only append fields, so an unknown version is decoded as the
  * newest known one.
  */
-import { CLIENT_ITEMS_MAX } from './client-limits.ts';
+import { KAFKA_MESSAGE_ITEMS_MAX } from './client-limits.ts';
 import { ConsumerProtocolAssignmentCodec } from './gen/consumer-protocol-assignment.ts';
 import type { ConsumerProtocolAssignment } from './gen/consumer-protocol-assignment.ts';
 import { ConsumerProtocolSubscriptionCodec } from './gen/consumer-protocol-subscription.ts';
@@ -48,4 +48,4 @@ export function subscriptionVersion(bytes: Uint8Array): number {
 }
 
 const decode = <Message>(codec: MessageCodec<Message>, bytes: Uint8Array): Message =>
-  codec.decodeFrom(bytes, PREFIX_BYTES, subscriptionVersion(bytes), CLIENT_ITEMS_MAX);
+  codec.decodeFrom(bytes, PREFIX_BYTES, subscriptionVersion(bytes), KAFKA_MESSAGE_ITEMS_MAX);

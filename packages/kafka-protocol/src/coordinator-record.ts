@@ -19,10 +19,12 @@ export interface RecordKind<Key, Value> {
 const PREFIX_BYTES = 2;
 const KEY_VERSION = 0;
 
-export const encodeRecordKey = <Key, Value>(kind: RecordKind<Key, Value>, key: Key): Uint8Array =>
-  kind.key.encodeAfter(kind.type, key, KEY_VERSION);
+export const encodeCoordinatorRecordKey = <Key, Value>(
+  kind: RecordKind<Key, Value>,
+  key: Key,
+): Uint8Array => kind.key.encodeAfter(kind.type, key, KEY_VERSION);
 
-export const encodeRecordValue = <Key, Value>(
+export const encodeCoordinatorRecordValue = <Key, Value>(
   kind: RecordKind<Key, Value>,
   value: Value,
   version: number = kind.value.versions[1],
@@ -32,13 +34,15 @@ export const encodeRecordValue = <Key, Value>(
  * The type of the record with this key. Throws a MalformedMessage if the key is too short to have
  * one.
  */
-export const recordType = (key: Uint8Array): number => prefixOf(key, 'key');
+export const coordinatorRecordType = (key: Uint8Array): number => prefixOf(key, 'key');
 
-/** Decodes a record's key. The caller must have checked that `recordType(key)` is `kind.type`. */
-export const decodeRecordKey = <Key, Value>(kind: RecordKind<Key, Value>, key: Uint8Array): Key =>
-  kind.key.decodeFrom(key, PREFIX_BYTES, KEY_VERSION);
+/** Decodes a record's key. The caller must have checked that `coordinatorRecordType(key)` is `kind.type`. */
+export const decodeCoordinatorRecordKey = <Key, Value>(
+  kind: RecordKind<Key, Value>,
+  key: Uint8Array,
+): Key => kind.key.decodeFrom(key, PREFIX_BYTES, KEY_VERSION);
 
-export const decodeRecordValue = <Key, Value>(
+export const decodeCoordinatorRecordValue = <Key, Value>(
   kind: RecordKind<Key, Value>,
   value: Uint8Array,
 ): Value => kind.value.decodeFrom(value, PREFIX_BYTES, prefixOf(value, 'value'));

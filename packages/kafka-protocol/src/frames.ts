@@ -5,7 +5,7 @@
 import { allocateUnsafe } from '@relevo/base/allocation';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Memory } from '@relevo/base/ports';
-import { CLIENT_ITEMS_MAX } from './client-limits.ts';
+import { KAFKA_MESSAGE_ITEMS_MAX } from './client-limits.ts';
 import { MalformedMessage } from './versioned.ts';
 import { Decoder } from './wire.ts';
 import type { MessageCodec } from './wire.ts';
@@ -25,7 +25,7 @@ export interface RequestHeader {
 }
 
 /** The API of a request whose frame may not be complete. Undefined: its first two bytes have not arrived. */
-export const apiKeyOf = ([high, low]: Uint8Array): number | undefined =>
+export const kafkaApiKeyOfFrame = ([high, low]: Uint8Array): number | undefined =>
   high === undefined || low === undefined ? undefined : ((high << 24) >> 16) | low;
 
 /**
@@ -37,7 +37,7 @@ export function readRequestHeader(
   flexibleFrom: (apiKey: number) => number,
 ): RequestHeader {
   // The client id has the classic encoding in all versions.
-  const decoder = new Decoder(frame, false, 0, CLIENT_ITEMS_MAX);
+  const decoder = new Decoder(frame, false, 0, KAFKA_MESSAGE_ITEMS_MAX);
   const apiKey = decoder.int16();
   const version = decoder.int16();
   const correlationId = decoder.int32();

@@ -18,7 +18,7 @@
 import { utf8Length } from '@relevo/base/bytes';
 import { allocateUnsafe } from '@relevo/base/allocation';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { base64UrlValue } from './base64-url.ts';
+import { base64UrlDigitValue } from './base64-url.ts';
 import { checkResponseBytes } from './client-limits.ts';
 import { varintSize } from './sizes.ts';
 import { decodeText } from './text.ts';
@@ -259,7 +259,7 @@ export class Encoder {
     let bits = 0;
     let held = 0;
     for (let i = 0; i < UUID_CHARACTERS; i++) {
-      const six = base64UrlValue(text.charCodeAt(i));
+      const six = base64UrlDigitValue(text.charCodeAt(i));
       if (six < 0) throw notAnId(text);
       held = (held << 6) | six;
       bits += 6;

@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  encodeRecordKey,
-  encodeRecordValue,
-  recordType,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  encodeCoordinatorRecordKey,
+  encodeCoordinatorRecordValue,
+  coordinatorRecordType,
 } from '@relevo/kafka-protocol/coordinator-record';
 import { GroupMetadataValueCodec } from '@relevo/kafka-protocol/gen/group-metadata-value';
 import { OffsetCommitKeyCodec } from '@relevo/kafka-protocol/gen/offset-commit-key';
@@ -150,19 +150,24 @@ describe('records of coordinators', () => {
   const key = { group: 'billing', topic: 'orders', partition: 3 };
 
   test('a key starts with its type, a value with its version', () => {
-    const bytes = encodeRecordKey(offsetCommitRecord, key);
-    expect(recordType(bytes)).toBe(1);
-    expect(decodeRecordKey(offsetCommitRecord, bytes)).toEqual(key);
+    const bytes = encodeCoordinatorRecordKey(offsetCommitRecord, key);
+    expect(coordinatorRecordType(bytes)).toBe(1);
+    expect(decodeCoordinatorRecordKey(offsetCommitRecord, bytes)).toEqual(key);
 
     const value = offsetCommitValue({ offset: 7, leaderEpoch: 2, metadata: 'm' });
-    expect([...encodeRecordValue(offsetCommitRecord, value).subarray(0, 2)]).toEqual([0, 4]);
-    const older = encodeRecordValue(offsetCommitRecord, value, 0);
-    expect(decodeRecordValue(offsetCommitRecord, older)).toEqual({ ...value, leaderEpoch: -1 });
+    expect([...encodeCoordinatorRecordValue(offsetCommitRecord, value).subarray(0, 2)]).toEqual([
+      0, 4,
+    ]);
+    const older = encodeCoordinatorRecordValue(offsetCommitRecord, value, 0);
+    expect(decodeCoordinatorRecordValue(offsetCommitRecord, older)).toEqual({
+      ...value,
+      leaderEpoch: -1,
+    });
   });
 
   test('a key or value without its prefix is malformed', () => {
-    expect(() => recordType(new Uint8Array(1))).toThrow(MalformedMessage);
-    expect(() => decodeRecordValue(groupMetadataRecord, new Uint8Array())).toThrow(
+    expect(() => coordinatorRecordType(new Uint8Array(1))).toThrow(MalformedMessage);
+    expect(() => decodeCoordinatorRecordValue(groupMetadataRecord, new Uint8Array())).toThrow(
       MalformedMessage,
     );
   });

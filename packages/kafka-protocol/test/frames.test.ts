@@ -1,5 +1,5 @@
 import { ZERO_UUID } from '@relevo/base/ids';
-import { CLIENT_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
+import { KAFKA_MESSAGE_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
 import { decodeSubscription } from '@relevo/kafka-protocol/consumer-protocol';
 import {
   FrameReader,
@@ -154,12 +154,14 @@ describe('a message from a client', () => {
   };
 
   test('cannot fill the memory with topics of two bytes each', () => {
-    const bytes = listOf(CLIENT_ITEMS_MAX + 1, 2);
-    expect(() => MetadataRequestCodec.decodeFrom(bytes, 0, 9, CLIENT_ITEMS_MAX)).toThrow(tooMany);
+    const bytes = listOf(KAFKA_MESSAGE_ITEMS_MAX + 1, 2);
+    expect(() => MetadataRequestCodec.decodeFrom(bytes, 0, 9, KAFKA_MESSAGE_ITEMS_MAX)).toThrow(
+      tooMany,
+    );
   });
 
   test('cannot do it with tagged fields in its header either', () => {
-    const count = CLIENT_ITEMS_MAX + 1;
+    const count = KAFKA_MESSAGE_ITEMS_MAX + 1;
     const tags = [(count & 0x7f) | 0x80, ((count >> 7) & 0x7f) | 0x80, count >> 14];
     const header = [0, 12, 0, 4, 0, 0, 0, 1, 0xff, 0xff, ...tags];
     const frame = Buffer.concat([Buffer.from(header), Buffer.alloc(2 * count)]);
@@ -167,8 +169,8 @@ describe('a message from a client', () => {
   });
 
   test('cannot do it with the subscription of a consumer either', () => {
-    const bytes = new Uint8Array(6 + 2 * (CLIENT_ITEMS_MAX + 1) + 4);
-    new DataView(bytes.buffer).setInt32(2, CLIENT_ITEMS_MAX + 1);
+    const bytes = new Uint8Array(6 + 2 * (KAFKA_MESSAGE_ITEMS_MAX + 1) + 4);
+    new DataView(bytes.buffer).setInt32(2, KAFKA_MESSAGE_ITEMS_MAX + 1);
     expect(() => decodeSubscription(bytes)).toThrow(tooMany);
   });
 
@@ -177,13 +179,13 @@ describe('a message from a client', () => {
     const fetched = fetchTopic({ topic: 'orders', partitions: [fetchPartition()] });
     const topics = Array<typeof fetched>(count).fill(fetched);
     const fetch = FetchRequestCodec.encode(fetchRequest({ topics }), 12);
-    const read = FetchRequestCodec.decodeFrom(fetch, 0, 12, CLIENT_ITEMS_MAX);
+    const read = FetchRequestCodec.decodeFrom(fetch, 0, 12, KAFKA_MESSAGE_ITEMS_MAX);
     expect(read.topics).toHaveLength(count);
     const topic = { name: 'orders', topicId: ZERO_UUID, partitionIndexes: [0] };
     const all = Array<typeof topic>(count).fill(topic);
     const groups = [{ groupId: 'g', memberId: null, memberEpoch: -1, topics: all }];
     const offsets = OffsetFetchRequestCodec.encode(offsetFetchRequest({ groups }), 9);
-    const asked = OffsetFetchRequestCodec.decodeFrom(offsets, 0, 9, CLIENT_ITEMS_MAX);
+    const asked = OffsetFetchRequestCodec.decodeFrom(offsets, 0, 9, KAFKA_MESSAGE_ITEMS_MAX);
     expect(asked.groups[0]?.topics).toHaveLength(count);
   });
 });

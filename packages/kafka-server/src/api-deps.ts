@@ -1,6 +1,6 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { FailoverPointServer } from '@relevo/mirrors/create-mirrors';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -22,7 +22,7 @@ import type { ClientWorkarounds } from './workarounds.ts';
 
 /** Dependencies of the Kafka API handlers for records, topics, settings and the cluster. */
 export interface ApiDeps extends SecurityServices {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly threadBudget: ThreadBudget;

@@ -9,17 +9,18 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
 import type { ClientLogin } from './client-login.ts';
 import { apiNameOf } from './door-metrics.ts';
-import { truncateMessage, wireErrorOf } from './error-numbers.ts';
+import { truncateErrorMessage, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 
 /** Bytes reserved for the envelope when a request or response is forwarded to another broker. */
-export const FORWARDING_BYTES: number = 64 * 1024;
+export const FORWARDING_ENVELOPE_BYTES: number = 64 * 1024;
 
 /**
  * The size limit for requests other than Produce. It is low enough that a request can be forwarded
  * over gRPC even to a broker of an older release.
  */
-export const MESSAGE_BYTES_MAX: number = LEGACY_RPC_MESSAGE_BYTES_MAX - FORWARDING_BYTES;
+export const NON_PRODUCE_REQUEST_BYTES_MAX: number =
+  LEGACY_RPC_MESSAGE_BYTES_MAX - FORWARDING_ENVELOPE_BYTES;
 
 /** Where clients find a broker. */
 export interface Endpoint extends HostPort {
@@ -30,7 +31,7 @@ export interface Endpoint extends HostPort {
 }
 
 /** The state of one Kafka client connection, as API handlers see it. */
-export interface KafkaClient {
+export interface KafkaClientState {
   /** The listener's name, used to look up each broker's advertised address for this client. */
   readonly listener: string;
   /** host:port of the client. */
@@ -63,7 +64,7 @@ export interface KafkaClient {
 
 /** Builds the `Caller` for one request. The client id comes from that request's header. */
 export const kafkaCaller = (
-  { listener, peer, login, host = '' }: KafkaClient,
+  { listener, peer, login, host = '' }: KafkaClientState,
   clientId: string,
   arrival?: Caller['arrival'],
 ): Caller => ({
@@ -78,7 +79,7 @@ export const kafkaCaller = (
 
 export interface KafkaCall {
   readonly caller: Caller;
-  readonly client: KafkaClient;
+  readonly client: KafkaClientState;
   readonly version: number;
   /** Registers `stop`, to be called if the client disconnects before this request is answered. */
   onGone(stop: () => void): void;
@@ -91,17 +92,20 @@ export interface KafkaCall {
 }
 
 /** Says in the log whose request it was. */
-export const logFieldsOf = (key: number, { caller }: KafkaCall): LogFields => ({
+export const kafkaCallerLogFields = (key: number, { caller }: KafkaCall): LogFields => ({
   api: apiNameOf(key),
   peer: caller.address,
-  clientId: truncateMessage(caller.clientId),
+  clientId: truncateErrorMessage(caller.clientId),
 });
 
 /**
  * Sends the response to a request; pass undefined if the client wants none (acks=0). Byte strings
  * and records in the response must not change until `onSent` is called.
  */
-export type Respond<Response> = (response: Response | undefined, onSent?: () => void) => void;
+export type SendKafkaResponse<Response> = (
+  response: Response | undefined,
+  onSent?: () => void,
+) => void;
 
 export interface ApiMessageTypes<Request, Response> extends ApiMessages<Request, Response> {
   /** The version range that ApiVersions announces. Default: all that the codecs know. */
@@ -120,22 +124,25 @@ export interface ApiMessageTypes<Request, Response> extends ApiMessages<Request,
   readonly isDoneWhenAnswered?: boolean;
 }
 
-export interface ApiWithCallback<Request, Response> extends ApiMessageTypes<Request, Response> {
+export interface KafkaApiWithCallback<Request, Response> extends ApiMessageTypes<
+  Request,
+  Response
+> {
   /** Handles a request. It must call `respond` exactly once. */
-  readonly serve: (request: Request, call: KafkaCall, respond: Respond<Response>) => void;
+  readonly serve: (request: Request, call: KafkaCall, respond: SendKafkaResponse<Response>) => void;
   /** The response to a request that fails as a whole. */
   readonly refuse?: (error: WireError, request: Request, call: KafkaCall) => Response;
 }
 
 /** A Kafka API with its message types erased, so that different APIs fit into one map. */
-export type KafkaApi = ApiWithCallback<unknown, unknown>;
+export type KafkaApi = KafkaApiWithCallback<unknown, unknown>;
 
 /**
  * Defines an API whose handler responds through a callback. Use it to avoid a promise per request,
  * or to reuse memory once the response is sent.
  */
 export const defineApiWithCallback = <Request, Response>(
-  definition: ApiWithCallback<Request, Response>,
+  definition: KafkaApiWithCallback<Request, Response>,
 ): KafkaApi =>
   // Erasing the types is safe: the handler gets only what the same definition's codec decodes.
   definition as unknown as KafkaApi;
@@ -146,7 +153,7 @@ export interface ApiDefinition<Request, Response> extends ApiMessageTypes<Reques
   readonly refuse: (error: WireError, request: Request, call: KafkaCall) => Response;
 }
 
-export function defineApi<Request, Response>(
+export function defineKafkaApi<Request, Response>(
   { logger }: { readonly logger: Logger },
   definition: ApiDefinition<Request, Response>,
 ): KafkaApi {
@@ -155,7 +162,7 @@ export function defineApi<Request, Response>(
     try {
       return await handle(request, call);
     } catch (thrown) {
-      const error = wireErrorOf(thrown, logger, logFieldsOf(messages.key, call));
+      const error = wireErrorOf(thrown, logger, kafkaCallerLogFields(messages.key, call));
       return definition.refuse(error, request, call);
     }
   };

@@ -1,6 +1,6 @@
 /** Builds the `authorizedOperations` field of responses. Bit N is set if Kafka's AclOperation N is allowed. */
 import type { Action } from '@relevo/base/rights';
-import { actionNumber } from '@relevo/kafka-protocol/acl-bindings';
+import { kafkaAclOperationCode } from '@relevo/kafka-protocol/acl-bindings';
 import type { Caller } from '@relevo/services/core/caller';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 
@@ -15,7 +15,7 @@ const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>
 export const OPERATIONS_NOT_REQUESTED = -2_147_483_648;
 
 const bits = (actions: readonly Action[]): number =>
-  actions.reduce((set, action) => set | (1 << actionNumber(action)), 0);
+  actions.reduce((set, action) => set | (1 << kafkaAclOperationCode(action)), 0);
 
 /**
  * The bit set of operations that the caller may perform on a resource. For the cluster, it is empty

@@ -12,7 +12,7 @@ import { SECRET_SETTINGS } from '@relevo/node/config/security-config';
 import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
 import type {
   DescribedBrokerSetting,
-  SourcedValue,
+  SettingValueWithSource,
 } from '@relevo/node/config/setting-descriptions';
 import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
 import { BROKER_CONFIG_SOURCE, CONFIG_TYPE, kafkaConfigValue } from './config-entries.ts';
@@ -127,7 +127,7 @@ function entryOf(setting: Omit<DescribedBrokerSetting, 'brokers' | 'note'>): Con
   };
 }
 
-const fixedEntry = (name: string, value: SourcedValue, meaning: string): ConfigEntry =>
+const fixedEntry = (name: string, value: SettingValueWithSource, meaning: string): ConfigEntry =>
   entryOf({ name, ...value, sources: [value], scope: 'restart', meaning });
 
 /** Formats a setting's value for Kafka clients, which expect null for "not set". */

@@ -17,7 +17,7 @@ import {
   SaslAuthenticateApi,
   SaslHandshakeApi,
 } from '@relevo/kafka-protocol/gen/apis';
-import { userOf } from '@relevo/services/core/caller';
+import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { authenticationError } from '@relevo/services/security/authenticator';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
@@ -154,7 +154,8 @@ export class ClientLogin {
     const { sessions, clock } = this.#deps;
     if (this.#isClosed) return 0;
     if (this.#session === undefined) this.#session = sessions.open(login, this.#options.onRevoked);
-    else if (userOf(login.principal) === userOf(this.principal)) this.#session.renew(login);
+    else if (userNameOfPrincipal(login.principal) === userNameOfPrincipal(this.principal))
+      this.#session.renew(login);
     else throw authenticationError('a connection can only log in again as the same user');
     this.#exchange = undefined;
     const nowMs = hostClock(clock).wallMs();

@@ -13,7 +13,7 @@ import {
   ShareFetchApi,
 } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
-import { capFetchToQuota, payloadBytes } from '@relevo/services/security/quotas';
+import { capFetchToQuota, quotaPayloadBytes } from '@relevo/services/security/quotas';
 import type { ClientQuotas } from '@relevo/services/security/quotas';
 
 /**
@@ -73,7 +73,7 @@ export class ClientThrottle {
     const throttleTimeMs = this.#charge(
       caller,
       apiKey,
-      this.#fetchRate(caller, apiKey) === undefined ? 0 : payloadBytes(response),
+      this.#fetchRate(caller, apiKey) === undefined ? 0 : quotaPayloadBytes(response),
     );
     if (apiKey !== ProduceApi.key) this.#mute(throttleTimeMs);
     return throttleTimeMs === 0 || response === undefined
@@ -110,7 +110,7 @@ export class ClientThrottle {
  * Whether this request version predates THROTTLING_QUOTA_EXCEEDED, so that a client over its quota
  * is delayed instead of refused. See `Caller.waitsForQuota`.
  */
-export const waitsForQuota = (apiKey: number, version: number): boolean =>
+export const predatesQuotaExceededError = (apiKey: number, version: number): boolean =>
   version < (MUTATIONS.get(apiKey) ?? 0);
 
 const isFetch = (apiKey: number): boolean =>

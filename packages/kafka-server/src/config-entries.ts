@@ -6,7 +6,7 @@ import type { DescribeConfigsResourceResult } from '@relevo/kafka-protocol/gen/d
 import type { SettingScope } from '@relevo/node/config/setting-types';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { KAFKA_NO_LIMIT } from '@relevo/node/config/setting-checks';
-import type { SourcedValue } from '@relevo/node/config/setting-descriptions';
+import type { SettingValueWithSource } from '@relevo/node/config/setting-descriptions';
 import { topicSettingText } from '@relevo/controller/settings/topic-config';
 import { shareGroupSettingDefinitions } from '@relevo/node/config/share-group-config';
 
@@ -26,7 +26,9 @@ export const CONFIG_SOURCE: Readonly<Record<SettingSource | 'group', number>> = 
 };
 
 /** Kafka's `ConfigSource` numbers for where the value of a broker setting comes from. */
-export const BROKER_CONFIG_SOURCE: Readonly<Record<SourcedValue['source'] | 'logger', number>> = {
+export const BROKER_CONFIG_SOURCE: Readonly<
+  Record<SettingValueWithSource['source'] | 'logger', number>
+> = {
   broker: 2,
   cluster: 3,
   file: 4,

@@ -18,7 +18,7 @@ export interface ConfigResource {
   readonly resourceName: string;
 }
 
-export const resourceKey = ({ resourceType, resourceName }: ConfigResource): string =>
+export const configResourceKey = ({ resourceType, resourceName }: ConfigResource): string =>
   `${KINDS.get(resourceType) ?? `resource type ${resourceType}`} ${resourceName}`.trim();
 
 const KINDS: ReadonlyMap<number, string> = new Map([
@@ -49,7 +49,7 @@ export const defineAlterConfigsApi = <
   definePerEntryApi(deps, {
     ...messages,
     entriesOf: ({ resources }) => resources,
-    keyOf: resourceKey,
+    keyOf: configResourceKey,
     handle: async (caller, resource: Asked, { validateOnly }) => {
       const warning = await alterResource(deps, caller, resource, changeOf(resource), validateOnly);
       return alterConfigsResourceResponse({
@@ -99,6 +99,6 @@ function readOnly(resource: ConfigResource): ApiError {
     resource.resourceType === CONFIG_RESOURCE_TYPE.group
       ? 'for consumer.…, change group.consumer.… in the configuration of all brokers, and restart them'
       : 'Relevo has no such settings';
-  const what = resourceKey(resource);
+  const what = configResourceKey(resource);
   return new ApiError('INVALID_REQUEST', `the settings of ${what} cannot be changed here: ${hint}`);
 }

@@ -27,10 +27,10 @@ import type {
   Timers,
 } from '@relevo/base/ports';
 import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
-import { CLIENT_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
+import { KAFKA_MESSAGE_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
 import {
   FrameReader,
-  apiKeyOf,
+  kafkaApiKeyOfFrame,
   readRequestHeader,
   responseFrame,
 } from '@relevo/kafka-protocol/frames';
@@ -43,14 +43,14 @@ import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
 import { LOGIN_BYTES_MAX } from '@relevo/services/security/authenticator';
-import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
-import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
-import { unsupportedApiVersions } from './apis/18-api-versions.ts';
+import { NON_PRODUCE_REQUEST_BYTES_MAX, kafkaCaller } from './api.ts';
+import type { Endpoint, KafkaApi, KafkaCall, KafkaClientState } from './api.ts';
+import { apiVersionsFallbackResponse } from './apis/18-api-versions.ts';
 import { SMALL_REQUEST_BYTES } from './receive-memory.ts';
 import type { ReceiveMemory, ReceivingConnection } from './receive-memory.ts';
 import { ClientLogin, LOGIN_APIS } from './client-login.ts';
 import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
-import { ClientThrottle, waitsForQuota } from './client-throttle.ts';
+import { ClientThrottle, predatesQuotaExceededError } from './client-throttle.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
 import { apiNameOf } from './door-metrics.ts';
 import type { KafkaApiMetrics } from './door-metrics.ts';
@@ -113,7 +113,7 @@ interface Pending {
 }
 
 export class KafkaConnection implements SocketEvents, PausableProducer, ReceivingConnection {
-  readonly client: KafkaClient;
+  readonly client: KafkaClientState;
   readonly openedMs: number;
   readonly #socket: Socket;
   readonly #login: ClientLogin;
@@ -281,7 +281,8 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
 
   #hasRoom(size: number, start: Uint8Array): boolean {
     if (size <= SMALL_REQUEST_BYTES) return true;
-    if (this.#deps.apis.get(apiKeyOf(start) ?? -1)?.isPipelined === true) this.#isProducer = true;
+    if (this.#deps.apis.get(kafkaApiKeyOfFrame(start) ?? -1)?.isPipelined === true)
+      this.#isProducer = true;
     if (this.isHeld) return false;
     // Allocate no buffer for an incoming request that could not start yet because of earlier ones
     // on this connection. This check is repeated when those are done.
@@ -336,7 +337,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
       if (api === undefined) throw new MalformedMessage(unsupportedApiMessage(apiKey));
       throw new MalformedMessage(unsupportedVersionMessage(apiKey, version));
     }
-    if (api.isPipelined !== true && frame.length > MESSAGE_BYTES_MAX) {
+    if (api.isPipelined !== true && frame.length > NON_PRODUCE_REQUEST_BYTES_MAX) {
       throw new MalformedMessage(tooLarge(apiKey, frame.length));
     }
     if (apiKey === ListOffsetsApi.key && this.client.isLibrdkafka === true)
@@ -420,7 +421,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
       if (apiKey !== ApiVersionsApi.key) this.#deps.sessions.checkServesClients();
       if (LOGIN_APIS.has(apiKey)) return asking;
       const caller = this.#login.admit(
-        waitsForQuota(apiKey, version) ? { ...asking, waitsForQuota: true } : asking,
+        predatesQuotaExceededError(apiKey, version) ? { ...asking, waitsForQuota: true } : asking,
       );
       return this.#throttle.allows(caller, apiKey) ? caller : undefined;
     } catch (thrown) {
@@ -458,7 +459,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
     pending.frame = NO_BYTES;
     if (this.#started === this.#queue.length) this.#deps.arrivals.release(this);
     if (version > api.request.versions[1]) {
-      const response = unsupportedApiVersions(this.#deps.apis.values(), correlationId);
+      const response = apiVersionsFallbackResponse(this.#deps.apis.values(), correlationId);
       this.#deps.metrics.answered(api.key, 0, { errorCode: kafkaErrorCode('UNSUPPORTED_VERSION') });
       this.#answered(pending, response, undefined);
       return;
@@ -474,7 +475,7 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
       onUrgent: (hurry) => (pending.endLongPoll = hurry),
     };
     try {
-      const request = api.request.decodeFrom(frame, bodyAt, version, CLIENT_ITEMS_MAX);
+      const request = api.request.decodeFrom(frame, bodyAt, version, KAFKA_MESSAGE_ITEMS_MAX);
       api.serve(
         this.#throttle.started(caller, api.key, request, frame.length),
         call,
@@ -560,6 +561,6 @@ export class KafkaConnection implements SocketEvents, PausableProducer, Receivin
 }
 
 const tooLarge = (apiKey: number, bytes: number): string =>
-  `a request of ${bytes} bytes for API ${apiKey}: at most ${MESSAGE_BYTES_MAX} are allowed; use several requests`;
+  `a request of ${bytes} bytes for API ${apiKey}: at most ${NON_PRODUCE_REQUEST_BYTES_MAX} are allowed; use several requests`;
 
 const NO_BYTES = new Uint8Array(0);

@@ -9,7 +9,7 @@ import type {
   PartitionAddress,
   TopicMetadataService,
 } from '@relevo/services/core/topic-metadata-service';
-import type { Endpoint, KafkaClient } from './api.ts';
+import type { Endpoint, KafkaClientState } from './api.ts';
 
 export interface BrokerEndpointsDeps {
   readonly topics: Pick<TopicMetadataService, 'brokers' | 'broker' | 'leader'>;
@@ -28,23 +28,23 @@ export class BrokerEndpoints {
   }
 
   /** The unfenced brokers that have an address for the client's listener. */
-  all(client: KafkaClient): readonly Endpoint[] {
+  all(client: KafkaClientState): readonly Endpoint[] {
     return this.registered(client).filter(({ isFenced }) => !isFenced);
   }
 
   /** All brokers that have an address for the client's listener, including fenced ones. */
-  registered(client: KafkaClient): readonly Endpoint[] {
+  registered(client: KafkaClientState): readonly Endpoint[] {
     if (client.onlyBroker !== undefined) return [client.onlyBroker];
     return this.#deps.topics.brokers(client).flatMap((broker) => this.#of(broker, client) ?? []);
   }
 
   /** A broker's address for this client. Undefined if it is unknown or lacks that listener. */
-  find(id: number, client: KafkaClient): Endpoint | undefined {
+  find(id: number, client: KafkaClientState): Endpoint | undefined {
     const broker = this.#deps.topics.broker(client, id);
     return broker && (client.onlyBroker ?? this.#of(broker, client));
   }
 
-  #of(broker: Broker, client: KafkaClient): Endpoint | undefined {
+  #of(broker: Broker, client: KafkaClientState): Endpoint | undefined {
     const registered = addressOf(broker);
     const at = registered && (this.#withDialedHost(broker, registered, client) ?? registered);
     const rack = broker.rack === '' ? null : broker.rack;
@@ -60,7 +60,11 @@ export class BrokerEndpoints {
    * configured host. Returns that address for `broker`. Returns undefined if the listener is not
    * set up that way, or if `broker` is on a different host than this broker.
    */
-  #withDialedHost(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
+  #withDialedHost(
+    broker: Broker,
+    registered: HostPort,
+    client: KafkaClientState,
+  ): HostPort | undefined {
     const { brokerId, topics, usesDialedHost } = this.#deps;
     if (!usesDialedHost(client.listener, client.isProxied)) return undefined;
     const here = topics.broker(client, brokerId);

@@ -4,8 +4,8 @@ import { ApiError } from '@relevo/base/errors';
 import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadRefusal } from '@relevo/services/core/offset-service';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { defineApi } from './api.ts';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from './api.ts';
 import type { KafkaApi, KafkaCall, ApiMessageTypes } from './api.ts';
 import { kafkaErrorCode, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
@@ -23,7 +23,7 @@ export interface EntriesDeps {
   readonly timers: Timers;
 }
 
-export interface EntryHandler<Entry, Result> {
+export interface KafkaRequestEntryHandler<Entry, Result> {
   /**
    * Names what an entry is about, such as its topic. Entries that share a key are refused. Without
    * `keyOf`, duplicates are allowed.
@@ -41,7 +41,7 @@ export interface EntryHandler<Entry, Result> {
 interface EntriesApi<Request, Response, Entry, Result>
   extends
     ApiMessageTypes<Request, Response>,
-    Pick<EntryHandler<Entry, Result>, 'keyOf' | 'refuse' | 'atOnceMax'> {
+    Pick<KafkaRequestEntryHandler<Entry, Result>, 'keyOf' | 'refuse' | 'atOnceMax'> {
   readonly entriesOf: (request: Request) => readonly Entry[];
   readonly handle: (caller: Caller, entry: Entry, request: Request) => Promise<Result>;
   readonly timeoutOf?: (request: Request) => number;
@@ -57,10 +57,10 @@ export function definePerEntryApi<Request, Response, Entry, Result>(
   definition: EntriesApi<Request, Response, Entry, Result>,
 ): KafkaApi {
   const { entriesOf, handle, refuse, timeoutOf, responseOf } = definition;
-  return defineApi<Request, Response>(deps, {
+  return defineKafkaApi<Request, Response>(deps, {
     ...definition,
     handle: (request, { caller }) =>
-      handleEntries(deps, entriesOf(request), {
+      handleKafkaRequestEntries(deps, entriesOf(request), {
         ...definition,
         handle: (entry) => handle(caller, entry, request),
         timeoutMs: timeoutOf?.(request) ?? 0,
@@ -95,7 +95,7 @@ export const definePerPartitionApi = <
   deps: EntriesDeps & SlicedWorkDeps,
   { ask, responseOf, onlyReads = false, ...messages }: PartitionsApi<Request, Response, Found>,
 ): KafkaApi =>
-  defineApi<Request, Response>(deps, {
+  defineKafkaApi<Request, Response>(deps, {
     ...messages,
     handle: async (request, call) => {
       const asked = onlyReads
@@ -127,12 +127,18 @@ const isRefused = (outcome: { readonly kind: string }): outcome is ReadRefusal =
  * Handles a request's entries concurrently, and returns their results in order. Entries that share
  * a key get a single error result.
  */
-export async function handleEntries<Entry, Result>(
+export async function handleKafkaRequestEntries<Entry, Result>(
   { logger, timers }: EntriesDeps,
   entries: readonly Entry[],
-  { keyOf, handle, refuse, timeoutMs = 0, atOnceMax = AT_ONCE_MAX }: EntryHandler<Entry, Result>,
+  {
+    keyOf,
+    handle,
+    refuse,
+    timeoutMs = 0,
+    atOnceMax = AT_ONCE_MAX,
+  }: KafkaRequestEntryHandler<Entry, Result>,
 ): Promise<readonly Result[]> {
-  checkCount('entries', entries.length, ENTRIES_MAX);
+  checkRequestEntryCount('entries', entries.length, ENTRIES_MAX);
   const once = keyOf
     ? [...new Map(entries.map((entry) => [keyOf(entry), entry])).values()]
     : entries;

@@ -31,7 +31,7 @@ export interface WireError {
  */
 const MESSAGE_CHARACTERS_MAX = 1000;
 
-export const truncateMessage = (text: string): string =>
+export const truncateErrorMessage = (text: string): string =>
   text.length > MESSAGE_CHARACTERS_MAX ? `${text.slice(0, MESSAGE_CHARACTERS_MAX)} …` : text;
 
 /**
@@ -45,7 +45,7 @@ export function wireErrorOf(thrown: unknown, logger: Logger, request?: LogFields
     }
     return {
       errorCode: kafkaErrorCode(thrown.code),
-      errorMessage: truncateMessage(thrown.message),
+      errorMessage: truncateErrorMessage(thrown.message),
     };
   }
   const error = thrown instanceof Error ? (thrown.stack ?? thrown.message) : messageOf(thrown);
@@ -53,6 +53,6 @@ export function wireErrorOf(thrown: unknown, logger: Logger, request?: LogFields
   const errorMessage = `the broker failed to handle the request (${messageOf(thrown)}); see its log`;
   return {
     errorCode: kafkaErrorCode('UNKNOWN_SERVER_ERROR'),
-    errorMessage: truncateMessage(errorMessage),
+    errorMessage: truncateErrorMessage(errorMessage),
   };
 }

@@ -12,7 +12,7 @@
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Clock, Random } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
 import type { FetchTarget } from '@relevo/services/core/fetch-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
@@ -21,11 +21,11 @@ import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-
  * Limit for cached fetch sessions. It is Kafka's default for
  * `max.incremental.fetch.session.cache.slots`.
  */
-export const SESSIONS_MAX = 1_000;
+export const FETCH_SESSIONS_MAX = 1_000;
 /** Limit for the partitions in all fetch sessions together. */
-export const SESSION_PARTITIONS_MAX = 500_000;
+export const FETCH_SESSION_PARTITIONS_MAX = 500_000;
 /** A fetch session must be idle for this long before it is evicted for a new one. */
-export const SESSION_EVICTION_IDLE_MS = 120_000;
+export const FETCH_SESSION_EVICTION_IDLE_MS = 120_000;
 /** The estimated heap memory of a partition and of a topic (excluding its name) in a fetch session. */
 const [PARTITION_BYTES, TOPIC_BYTES] = [150, 250];
 const EPOCH_MAX = 2 ** 31 - 1;
@@ -153,7 +153,7 @@ export interface ResolvedFetch {
 }
 
 export interface FetchSessionsDeps {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly clock: Clock;
   readonly random: Random;
   readonly topics: Pick<TopicMetadataService, 'named' | 'stamp'>;
@@ -233,7 +233,7 @@ export class FetchSessions {
     const budgets = this.#deps.stateBudgets;
     budgets.add('fetch_sessions', session.bytes - bytes);
     const isFull =
-      this.#size > SESSION_PARTITIONS_MAX ||
+      this.#size > FETCH_SESSION_PARTITIONS_MAX ||
       (session.bytes > bytes && !budgets.hasRoom('fetch_sessions', 0));
     const { partitions } = session;
     if (partitions.length === 0 || isFull) this.#remove(sessionId);
@@ -247,12 +247,12 @@ export class FetchSessions {
   #begin(partitions: readonly FetchSessionPartition[], usesIds: boolean): number {
     const nowMs = this.#deps.clock.monotonicMs();
     while (
-      this.#sessions.size >= SESSIONS_MAX ||
-      this.#size + partitions.length > SESSION_PARTITIONS_MAX ||
+      this.#sessions.size >= FETCH_SESSIONS_MAX ||
+      this.#size + partitions.length > FETCH_SESSION_PARTITIONS_MAX ||
       !this.#deps.stateBudgets.hasRoom('fetch_sessions', PARTITION_BYTES * partitions.length)
     ) {
       const [oldest] = this.#sessions.values();
-      if (oldest === undefined || nowMs - oldest.usedMs < SESSION_EVICTION_IDLE_MS)
+      if (oldest === undefined || nowMs - oldest.usedMs < FETCH_SESSION_EVICTION_IDLE_MS)
         return NO_SESSION;
       this.#remove(oldest.id);
     }

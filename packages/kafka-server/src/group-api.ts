@@ -13,7 +13,7 @@ import { clientIdentityOf } from '@relevo/groups/group-service';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
-import { defineApi } from './api.ts';
+import { defineKafkaApi } from './api.ts';
 import type { KafkaApi, KafkaCall } from './api.ts';
 import type { WireError } from './error-numbers.ts';
 import { toRetriableCode } from './retried-codes.ts';
@@ -61,7 +61,7 @@ export function defineGroupApi<Kind extends ClientGroupCall, Request, Response>(
   { kind, observe, callOf, answer, refuse, ...messages }: GroupApi<Kind, Request, Response>,
 ): KafkaApi {
   const { groupService, newMemberId } = deps;
-  return defineApi<Request, Response>(deps, {
+  return defineKafkaApi<Request, Response>(deps, {
     ...messages,
     handle: async (request, call) => {
       observe?.(request, deps.workarounds);

@@ -14,7 +14,7 @@ export interface SlicedWorkDeps {
   readonly threadBudget: Pick<ThreadBudget, 'waitForTurn'>;
 }
 
-export interface SlicedWork<Entry, Result> {
+export interface TimeSlicedRequestWork<Entry, Result> {
   /** The API and the caller whose time is used. */
   readonly key: number;
   readonly caller: Caller;
@@ -27,7 +27,7 @@ export interface SlicedWork<Entry, Result> {
 export async function processInSlices<Entry, Result>(
   { threadBudget }: SlicedWorkDeps,
   entries: readonly Entry[],
-  { key, caller, sizeOf, handle }: SlicedWork<Entry, Result>,
+  { key, caller, sizeOf, handle }: TimeSlicedRequestWork<Entry, Result>,
 ): Promise<readonly Result[]> {
   const parts = partsOf(entries, sizeOf);
   if (parts.length <= 1) return handle(entries);

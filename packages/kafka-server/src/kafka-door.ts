@@ -3,7 +3,7 @@ import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports';
 import type { GroupServices } from '@relevo/groups/create-group-services';
 import type { NodeComponent } from '@relevo/node/component';
-import { usesDialedHost } from '@relevo/node/config/kafka-config';
+import { advertisesDialedHost } from '@relevo/node/config/kafka-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
@@ -11,21 +11,21 @@ import type { RequestRouter } from '@relevo/services/core/request-router';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import type { ApiDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';
-import { produce } from './apis/00-produce.ts';
-import { fetch } from './apis/01-fetch.ts';
+import { kafkaProduceApi } from './apis/00-produce.ts';
+import { kafkaFetchApi } from './apis/01-fetch.ts';
 import { listOffsets } from './apis/02-list-offsets.ts';
-import { metadata } from './apis/03-metadata.ts';
+import { kafkaMetadataApi } from './apis/03-metadata.ts';
 import { OFFSET_COMMIT } from './apis/08-offset-commit.ts';
 import { offsetFetch } from './apis/09-offset-fetch.ts';
 import { findCoordinator } from './apis/10-find-coordinator.ts';
 import { JOIN_GROUP } from './apis/11-join-group.ts';
-import { HEARTBEAT } from './apis/12-heartbeat.ts';
+import { CLASSIC_GROUP_HEARTBEAT_API } from './apis/12-heartbeat.ts';
 import { LEAVE_GROUP } from './apis/13-leave-group.ts';
 import { SYNC_GROUP } from './apis/14-sync-group.ts';
 import { describeGroups } from './apis/15-describe-groups.ts';
 import { listGroups } from './apis/16-list-groups.ts';
 import { saslHandshake } from './apis/17-sasl-handshake.ts';
-import { mirrorSource } from './apis/17000-mirror-source.ts';
+import { kafkaMirrorSourceApi } from './apis/17000-mirror-source.ts';
 import { apiVersions } from './apis/18-api-versions.ts';
 import { createTopics } from './apis/19-create-topics.ts';
 import { deleteTopics } from './apis/20-delete-topics.ts';
@@ -46,7 +46,7 @@ import { alterReplicaLogDirs } from './apis/34-alter-replica-log-dirs.ts';
 import { describeLogDirs } from './apis/35-describe-log-dirs.ts';
 import { saslAuthenticate } from './apis/36-sasl-authenticate.ts';
 import { createPartitions } from './apis/37-create-partitions.ts';
-import { delegationTokens } from './apis/38-41-delegation-tokens.ts';
+import { refusedDelegationTokenApis } from './apis/38-41-delegation-tokens.ts';
 import { deleteGroups } from './apis/42-delete-groups.ts';
 import { electLeaders } from './apis/43-elect-leaders.ts';
 import { incrementalAlterConfigs } from './apis/44-incremental-alter-configs.ts';
@@ -103,7 +103,7 @@ export interface KafkaDoorDeps
   readonly shareSessions: ShareSessions;
 }
 
-export function createKafkaDoor(config: NodeConfig, deps: KafkaDoorDeps): NodeComponent {
+export function createKafkaProtocolServer(config: NodeConfig, deps: KafkaDoorDeps): NodeComponent {
   const workarounds = new ClientWorkarounds(deps);
   const apis = apisOf(config, deps, workarounds);
   const forwarding = new RequestForwarder({ ...deps, apis });
@@ -143,7 +143,7 @@ function apisOf(
   const endpoints = new BrokerEndpoints({
     ...deps,
     brokerId: id,
-    usesDialedHost: usesDialedHost(config),
+    usesDialedHost: advertisesDialedHost(config),
   });
   const parts = {
     ...deps,
@@ -156,15 +156,15 @@ function apisOf(
   };
   const apis: ReadonlyMap<number, KafkaApi> = new Map(
     [
-      produce(parts),
-      fetch(parts),
+      kafkaProduceApi(parts),
+      kafkaFetchApi(parts),
       listOffsets(parts),
-      metadata(parts),
+      kafkaMetadataApi(parts),
       defineGroupApi(parts, OFFSET_COMMIT),
       offsetFetch(parts),
       findCoordinator(parts),
       defineGroupApi(parts, JOIN_GROUP),
-      defineGroupApi(parts, HEARTBEAT),
+      defineGroupApi(parts, CLASSIC_GROUP_HEARTBEAT_API),
       defineGroupApi(parts, LEAVE_GROUP),
       defineGroupApi(parts, SYNC_GROUP),
       describeGroups(parts),
@@ -219,8 +219,8 @@ function apisOf(
       alterClientQuotas(parts),
       describeUserScramCredentials(parts),
       alterUserScramCredentials(parts),
-      ...delegationTokens(),
-      mirrorSource(parts),
+      ...refusedDelegationTokenApis(),
+      kafkaMirrorSourceApi(parts),
     ].map((api) => [api.key, api]),
   );
   return apis;

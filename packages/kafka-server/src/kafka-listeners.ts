@@ -20,7 +20,7 @@ import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/authenticator';
-import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
+import type { Endpoint, KafkaApi, KafkaClientState } from './api.ts';
 import { ReceiveMemory } from './receive-memory.ts';
 import type { ClientLoginDeps } from './client-login.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
@@ -55,7 +55,7 @@ export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps 
   readonly apis: ReadonlyMap<number, KafkaApi>;
   /** The variants of `apis` for `kafka.proxy` listeners, which forward to other brokers. */
   readonly proxied: ReadonlyMap<number, KafkaApi>;
-  readonly onDisconnected: (client: KafkaClient) => void;
+  readonly onDisconnected: (client: KafkaClientState) => void;
 }
 
 export class KafkaListeners {

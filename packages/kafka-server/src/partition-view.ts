@@ -1,11 +1,11 @@
 /** Partitions of a topic as clients of the Kafka protocol see them. */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { TopicPartition } from '@relevo/services/core/topic-metadata-service';
-import type { Endpoint, KafkaClient } from './api.ts';
+import type { Endpoint, KafkaClientState } from './api.ts';
 import type { BrokerEndpoints } from './endpoints.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 
-export interface PartitionView {
+export interface KafkaPartitionMetadata {
   readonly errorCode: number;
   readonly partitionIndex: number;
   readonly leaderId: number;
@@ -20,7 +20,7 @@ function seenAsOne(
   { leader, leaderEpoch, isr }: TopicPartition,
   partitionIndex: number,
   { nodeId }: Endpoint,
-): PartitionView {
+): KafkaPartitionMetadata {
   const isLed = leader !== NO_BROKER;
   return {
     errorCode: isLed ? 0 : kafkaErrorCode('LEADER_NOT_AVAILABLE'),
@@ -37,10 +37,10 @@ function seenAsOne(
  * Returns a function that describes partitions for this client. Use it for one request only,
  * because the brokers that the client can reach are looked up once.
  */
-export function partitionViews(
+export function createPartitionDescriber(
   endpoints: BrokerEndpoints,
-  client: KafkaClient,
-): (partition: TopicPartition, partitionIndex: number) => PartitionView {
+  client: KafkaClientState,
+): (partition: TopicPartition, partitionIndex: number) => KafkaPartitionMetadata {
   const { onlyBroker } = client;
   if (onlyBroker !== undefined)
     return (partition, index) => seenAsOne(partition, index, onlyBroker);

@@ -1,7 +1,7 @@
 /** How a leader must treat the batches of Kafka's producers. */
-import type { ProducerRules } from '@relevo/services/core/produce-request-handler';
+import type { ProducerProtocolRules } from '@relevo/services/core/produce-request-handler';
 
-export const KAFKA_PRODUCER: ProducerRules = {
+export const KAFKA_PRODUCER_RULES: ProducerProtocolRules = {
   kind: 'kafka',
   keepsSequence: true,
   // KafkaJS and franz-go do so.
@@ -13,7 +13,7 @@ export const KAFKA_PRODUCER: ProducerRules = {
 };
 
 /** A producer with `transaction.version` 1, whose epoch and sequence continue across transactions. */
-export const KAFKA_TRANSACTIONS_V1_PRODUCER: ProducerRules = {
-  ...KAFKA_PRODUCER,
+export const KAFKA_TXN_V1_PRODUCER_RULES: ProducerProtocolRules = {
+  ...KAFKA_PRODUCER_RULES,
   kind: 'kafkaTransactionsV1',
 };

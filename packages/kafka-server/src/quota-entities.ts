@@ -9,14 +9,14 @@ type Entity = Parameters<typeof quotaRecord>[0];
  * Maps Kafka's quota entity types to Relevo's fields. They are in the order of Kafka's responses,
  * which is that of a Java HashMap.
  */
-export const ENTITY_FIELDS: ReadonlyMap<string, keyof Entity> = new Map([
+export const QUOTA_ENTITY_FIELDS: ReadonlyMap<string, keyof Entity> = new Map([
   ['client-id', 'clientId'],
   ['user', 'user'],
   ['ip', 'ip'],
 ]);
 
 export const quotaEntityParts = (entity: Entity): EntityData[] =>
-  [...ENTITY_FIELDS].flatMap(([entityType, field]) =>
+  [...QUOTA_ENTITY_FIELDS].flatMap(([entityType, field]) =>
     entity[field] === undefined ? [] : [{ entityType, entityName: entity[field] || null }],
   );
 
@@ -24,15 +24,17 @@ export const quotaEntityParts = (entity: Entity): EntityData[] =>
  * Returns a quota entity's parts (user, client id, IP address) as Kafka echoes them in a response:
  * in Kafka's order and, if a type is repeated, with only its last value.
  */
-export function echoedEntityParts(parts: readonly EntityData[]): EntityData[] {
+export function echoedQuotaEntityParts(parts: readonly EntityData[]): EntityData[] {
   const byType = new Map(parts.map((part) => [part.entityType, part]));
-  const types = new Set([...ENTITY_FIELDS.keys(), ...byType.keys()]);
+  const types = new Set([...QUOTA_ENTITY_FIELDS.keys(), ...byType.keys()]);
   return [...types].flatMap((type) => byType.get(type) ?? []);
 }
 
 export function parseQuotaEntity(parts: readonly EntityData[]): Entity {
   if (
-    parts.some(({ entityType, entityName }) => !ENTITY_FIELDS.has(entityType) || entityName === '')
+    parts.some(
+      ({ entityType, entityName }) => !QUOTA_ENTITY_FIELDS.has(entityType) || entityName === '',
+    )
   ) {
     throw new ApiError(
       'INVALID_REQUEST',

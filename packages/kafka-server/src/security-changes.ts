@@ -3,11 +3,11 @@
  * its own result, and all valid entries are applied atomically.
  */
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { SECURITY_CHANGES_MAX } from '@relevo/services/security/security-admin';
 import type { SecuritySection, SecurityAdmin } from '@relevo/services/security/security-admin';
 import type { ApiDeps } from './api-deps.ts';
-import { defineApi } from './api.ts';
+import { defineKafkaApi } from './api.ts';
 import type { KafkaApi } from './api.ts';
 import { wireErrorOf } from './error-numbers.ts';
 
@@ -45,13 +45,13 @@ export const securityChanges = <Request, Response, Entry>(
     ...messages
   }: SecurityChanges<Request, Response, Entry>,
 ): KafkaApi =>
-  defineApi<Request, Response>(deps, {
+  defineKafkaApi<Request, Response>(deps, {
     ...messages,
     handle: async (request, { caller }) => {
       const entries = entriesOf(request);
       const outcomes: Outcome<Entry>[] = [];
       const decide: Decide = (state) => {
-        checkCount('entries', entries.length, SECURITY_CHANGES_MAX);
+        checkRequestEntryCount('entries', entries.length, SECURITY_CHANGES_MAX);
         let count = 0;
         for (const entry of entries) {
           try {
@@ -61,7 +61,7 @@ export const securityChanges = <Request, Response, Entry>(
           } catch (error) {
             outcomes.push({ entry, records: [], ...wireErrorOf(error, deps.logger) });
           }
-          checkCount('changes', count, SECURITY_CHANGES_MAX);
+          checkRequestEntryCount('changes', count, SECURITY_CHANGES_MAX);
         }
         return outcomes.flatMap(({ records }) => records);
       };

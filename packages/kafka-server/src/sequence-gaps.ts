@@ -15,7 +15,7 @@ import type {
   PartitionProduceResponse,
   ProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
-import type { KafkaApi, KafkaClient } from './api.ts';
+import type { KafkaApi, KafkaClientState } from './api.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 import type { ClientWorkarounds } from './workarounds.ts';
 
@@ -28,8 +28,11 @@ export function retryingSequenceGaps(
   clock: Clock,
   workarounds: ClientWorkarounds,
 ): ReadonlyMap<number, KafkaApi> {
-  const refusedMs = new WeakMap<KafkaClient, number>();
-  const answer = (one: PartitionProduceResponse, client: KafkaClient): PartitionProduceResponse => {
+  const refusedMs = new WeakMap<KafkaClientState, number>();
+  const answer = (
+    one: PartitionProduceResponse,
+    client: KafkaClientState,
+  ): PartitionProduceResponse => {
     if (one.errorCode === 0) return one;
     const [code, nowMs] = [errorCodeOf(one.errorCode), clock.monotonicMs()];
     if (ERRORS[code].retriable) refusedMs.set(client, nowMs);

@@ -5,7 +5,7 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
-import type { ForwardingMode } from '@relevo/transactions/services/transaction-service';
+import type { CoordinatorForwardingMode } from '@relevo/transactions/services/transaction-service';
 import type { KafkaCall } from './api.ts';
 import type { EntriesDeps } from './entries.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
@@ -18,7 +18,7 @@ export type TransactionApiDeps = EntriesDeps & TransactionServices;
  * Says where a transaction request may be served: only on this broker (`here`), or by forwarding it
  * to the coordinator (`any`). Only requests that come through `kafka.proxy` are forwarded.
  */
-export const forwardingModeOf = ({ client }: KafkaCall): ForwardingMode =>
+export const forwardingModeOf = ({ client }: KafkaCall): CoordinatorForwardingMode =>
   client.onlyBroker === undefined ? 'here' : 'any';
 
 /** The first versions of an API with PRODUCER_FENCED (KIP-588) and with TRANSACTION_ABORTABLE (KIP-890). */
@@ -40,7 +40,7 @@ export function errorCodeForVersion(
  * Converts an error to a code that clients expect from a transaction coordinator. Without `from`,
  * every version is assumed to know PRODUCER_FENCED and TRANSACTION_ABORTABLE.
  */
-export function coordinatorError(
+export function transactionCoordinatorError(
   { errorCode }: WireError,
   version = 0,
   from: ErrorCodeMinVersions = { fenced: 0, abortable: 0 },

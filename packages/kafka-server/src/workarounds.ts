@@ -15,7 +15,7 @@ import type { EmptyBatchPolicy } from '@relevo/services/core/fetch-request-handl
 import type { KafkaCall } from './api.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 
-export const WORKAROUNDS = {
+export const KAFKA_CLIENT_WORKAROUNDS = {
   /** If the group coordinator has died, `send_offsets_to_transaction` hangs until some broker disconnects. */
   stalled_producer: { clients: 'librdkafka from 2.10', upstream: 'confluentinc/librdkafka#5511' },
   /** After NOT_COORDINATOR from OffsetFetch, the consumer never reads those partitions. */
@@ -106,13 +106,13 @@ export class ClientWorkarounds {
     this.#clock = clock;
     this.#fencedMs = clock.monotonicMs();
     const help = 'Uses of workarounds for particular Kafka clients.';
-    for (const workaround of Object.keys(WORKAROUNDS)) {
+    for (const workaround of Object.keys(KAFKA_CLIENT_WORKAROUNDS)) {
       const counter = metrics.counter('relevo_kafka_workarounds_total', help, { workaround });
       this.#counters.set(workaround, counter);
     }
   }
 
-  count(workaround: keyof typeof WORKAROUNDS): void {
+  count(workaround: keyof typeof KAFKA_CLIENT_WORKAROUNDS): void {
     this.#counters.get(workaround)?.add(1);
   }
 

@@ -9,7 +9,7 @@ import type { Clock } from '@relevo/base/ports';
 import { FetchApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import type { FetchResponse } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
-import type { KafkaApi, KafkaClient } from './api.ts';
+import type { KafkaApi, KafkaClientState } from './api.ts';
 import { forEachErrorCode } from './door-metrics.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 
@@ -45,7 +45,7 @@ export const disconnectIfWrongBroker = (
   new Map([...apis].map(([key, api]) => [key, watched(api, deps)]));
 
 function watched(api: KafkaApi, { clock, brokerId }: WrongBrokerDeps): KafkaApi {
-  const byClient = new WeakMap<KafkaClient, Requests>();
+  const byClient = new WeakMap<KafkaClientState, Requests>();
   return {
     ...api,
     serve(request, call, respond) {

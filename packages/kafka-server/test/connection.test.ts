@@ -21,8 +21,8 @@ import { AccessControl } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
-import { MESSAGE_BYTES_MAX, defineApiWithCallback } from '#compiled/api';
-import type { KafkaApi, Respond } from '#compiled/api';
+import { NON_PRODUCE_REQUEST_BYTES_MAX, defineApiWithCallback } from '#compiled/api';
+import type { KafkaApi, SendKafkaResponse } from '#compiled/api';
 import { RECEIVE_MEMORY_BYTES_MAX, ReceiveMemory } from '#compiled/receive-memory';
 import { KafkaConnection } from '#compiled/connection';
 import { expect, test } from 'vitest';
@@ -71,7 +71,7 @@ class Door {
     timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
     metrics: new SimulatedMetrics(),
   });
-  readonly running: Respond<HeartbeatResponse>[] = [];
+  readonly running: SendKafkaResponse<HeartbeatResponse>[] = [];
   readonly warnings: string[] = [];
   readonly #api: KafkaApi;
   readonly #produces: ProduceRequestHandler;
@@ -271,7 +271,7 @@ test('a request above the limit disconnects the client', () => {
 });
 
 test('only producers may send requests that do not fit into a message between brokers', () => {
-  const large = frameOf(MESSAGE_BYTES_MAX + 1);
+  const large = frameOf(NON_PRODUCE_REQUEST_BYTES_MAX + 1);
   const producers = new Door({ isPipelined: true });
   producers.connect().connection.onBytes(large);
   expect(producers.running).toHaveLength(1);

@@ -1,5 +1,5 @@
 /** What a connection of the Kafka protocol promises to its client, and to the rest of the broker. */
-import { CLIENT_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
+import { KAFKA_MESSAGE_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
 import { ApiVersionsResponseCodec } from '@relevo/kafka-protocol/gen/api-versions-response';
 import { describe, expect, test } from 'vitest';
 import { historySeeds } from '../../../test/lib/history-seeds.ts';
@@ -112,7 +112,7 @@ describe('what cannot be read ends its connection, and no other', () => {
     ],
     'millions of list items': [
       /too many list items/,
-      (client) => client.produceTo('bad', CLIENT_ITEMS_MAX),
+      (client) => client.produceTo('bad', KAFKA_MESSAGE_ITEMS_MAX),
     ],
   };
 

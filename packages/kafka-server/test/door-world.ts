@@ -28,7 +28,7 @@ import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { World } from '@relevo/simulation/world';
 import { defineApiWithCallback } from '#compiled/api';
-import type { KafkaApi, KafkaCall, Respond } from '#compiled/api';
+import type { KafkaApi, KafkaCall, SendKafkaResponse } from '#compiled/api';
 import { apiVersions } from '#compiled/apis/18-api-versions';
 import { ReceiveMemory } from '#compiled/receive-memory';
 import { KafkaConnection } from '#compiled/connection';
@@ -189,7 +189,7 @@ export class DoorWorld {
   #serve<Response>(
     name: string,
     call: KafkaCall,
-    respond: Respond<Response>,
+    respond: SendKafkaResponse<Response>,
     response: Response,
   ): void {
     const served: Served = {

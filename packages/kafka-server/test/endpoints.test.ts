@@ -2,10 +2,10 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
-import { usesDialedHost, registeredKafkaAddresses } from '@relevo/node/config/kafka-config';
+import { advertisesDialedHost, registeredKafkaAddresses } from '@relevo/node/config/kafka-config';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { KafkaClient } from '#compiled/api';
+import type { KafkaClientState } from '#compiled/api';
 import { BrokerEndpoints } from '#compiled/endpoints';
 import { expect, test } from 'vitest';
 import { knownTopics } from '../../services/test/known-topics.ts';
@@ -42,9 +42,9 @@ function told(
   const endpoints = new BrokerEndpoints({
     topics: knownTopics(() => image),
     brokerId: 1 as BrokerId,
-    usesDialedHost: usesDialedHost(first),
+    usesDialedHost: advertisesDialedHost(first),
   });
-  const client: KafkaClient = {
+  const client: KafkaClientState = {
     listener: `kafka:${listener}`,
     peer: '10.0.0.7:1',
     local,

@@ -6,7 +6,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { newLeaderlessPartition } from '@relevo/controller/parts/partitions';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
-import { metadata } from '#compiled/apis/03-metadata';
+import { kafkaMetadataApi } from '#compiled/apis/03-metadata';
 import { BrokerEndpoints } from '#compiled/endpoints';
 import { expect, test } from 'vitest';
 import { knownTopics } from '../../services/test/known-topics.ts';
@@ -30,7 +30,7 @@ const IMAGE: ClusterImage = {
 test('a topic that a request repeats is in the response once', async () => {
   const known = { topics: knownTopics(() => IMAGE), brokerId: BROKER };
   const endpoints = new BrokerEndpoints({ ...known, usesDialedHost: () => false });
-  const api = metadata({ ...known, logger: SILENT_LOGGER, endpoints });
+  const api = kafkaMetadataApi({ ...known, logger: SILENT_LOGGER, endpoints });
   const orders = { name: 'orders', topicId: ZERO_UUID };
   const asked = [orders, { ...orders, name: 'gone' }, orders];
   const request = metadataRequest({ topics: asked });
@@ -55,7 +55,7 @@ test('a large answer is encoded once, until the rights, the version or the metad
   const access = { allows: (...asked: unknown[]) => asked.at(-1) !== hidden };
   const known = { topics: knownTopics(() => image, access), brokerId: BROKER };
   const endpoints = new BrokerEndpoints({ ...known, usesDialedHost: () => false });
-  const api = metadata({ ...known, logger: SILENT_LOGGER, endpoints });
+  const api = kafkaMetadataApi({ ...known, logger: SILENT_LOGGER, endpoints });
   const answer = async (version: number) => {
     const call = { caller: { protocol: 'kafka' }, client: {}, version };
     const response = await new Promise((respond) =>

@@ -38,7 +38,7 @@ import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import { RequestRouter } from '@relevo/services/core/request-router';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { defineApiWithCallback } from '#compiled/api';
-import type { KafkaApi, KafkaCall, KafkaClient } from '#compiled/api';
+import type { KafkaApi, KafkaCall, KafkaClientState } from '#compiled/api';
 import { describeLogDirs } from '#compiled/apis/35-describe-log-dirs';
 import { listGroups } from '#compiled/apis/16-list-groups';
 import { kafkaErrorCode } from '#compiled/error-numbers';
@@ -58,7 +58,7 @@ class Cluster {
   leaders: readonly number[] = [];
   nowMs = 0;
   readonly asked: Asked<unknown>[] = [];
-  readonly client: KafkaClient;
+  readonly client: KafkaClientState;
   isOpen = true;
   readonly fetchBudget = createFetchBudget(12_000, {
     clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },

@@ -1,6 +1,6 @@
 /** Recorded requests of Kafka's protocol, and what the APIs of the Kafka door make of them. */
 import type { ErrorCode } from '@relevo/base/errors';
-import { HEARTBEAT } from '#compiled/apis/12-heartbeat';
+import { CLASSIC_GROUP_HEARTBEAT_API } from '#compiled/apis/12-heartbeat';
 import { JOIN_GROUP } from '#compiled/apis/11-join-group';
 import { LEAVE_GROUP } from '#compiled/apis/13-leave-group';
 import { OFFSET_COMMIT } from '#compiled/apis/08-offset-commit';
@@ -25,7 +25,7 @@ export interface RecordedExchange {
 const APIS = {
   JoinGroup: JOIN_GROUP,
   SyncGroup: SYNC_GROUP,
-  Heartbeat: HEARTBEAT,
+  Heartbeat: CLASSIC_GROUP_HEARTBEAT_API,
   LeaveGroup: LEAVE_GROUP,
   OffsetCommit: OFFSET_COMMIT,
 };

@@ -1,7 +1,7 @@
 /** Calls the Kafka door's APIs for records on brokers of a `PartitionWorld`, with the bytes that a client would send. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { errorCodeOf } from '@relevo/base/errors';
-import { StateBudgets } from '@relevo/base/state-budgets';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { FetchApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   FetchRequestCodec,
@@ -28,8 +28,8 @@ import { batchesOf } from '@relevo/record/validate';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { KafkaApi, KafkaCall } from '#compiled/api';
 import { kafkaCaller } from '#compiled/api';
-import { produce } from '#compiled/apis/00-produce';
-import { fetch } from '#compiled/apis/01-fetch';
+import { kafkaProduceApi } from '#compiled/apis/00-produce';
+import { kafkaFetchApi } from '#compiled/apis/01-fetch';
 import { listOffsets } from '#compiled/apis/02-list-offsets';
 import { deleteRecords } from '#compiled/apis/21-delete-records';
 import { initProducerId } from '#compiled/apis/22-init-producer-id';
@@ -177,7 +177,7 @@ export class RecordsClient {
       ...broker.ports,
       ...broker,
       transactions: NO_TRANSACTIONS,
-      stateBudgets: new StateBudgets(2 ** 32),
+      stateBudgets: new StateMemoryBudgets(2 ** 32),
       endpoints: new BrokerEndpoints({
         ...broker,
         brokerId: broker.id,
@@ -185,7 +185,9 @@ export class RecordsClient {
       }),
     };
     const all = [
-      ...[produce, fetch, listOffsets, deleteRecords, initProducerId].map((make) => make(parts)),
+      ...[kafkaProduceApi, kafkaFetchApi, listOffsets, deleteRecords, initProducerId].map((make) =>
+        make(parts),
+      ),
       ...[offsetForLeaderEpoch, describeProducers].map((make) => make(parts)),
     ];
     this.#apis.set(broker, (apis = new Map(all.map((api) => [api.key, api]))));

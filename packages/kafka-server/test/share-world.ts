@@ -20,7 +20,7 @@ import type { ShareFetchResponse } from '@relevo/kafka-protocol/gen/share-fetch-
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { SimulatedCluster, hostOf } from '@relevo/simulation/simulated-cluster';
+import { SimulatedCluster, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect } from 'vitest';
 
@@ -73,7 +73,7 @@ export class ShareWorld {
         authorizer: { allows: (_, ...right) => !refused.has(right.join(' ')) },
       }),
       settings: (id) => ({
-        'listener.kafka': `${hostOf(id)}:9092`,
+        'listener.kafka': `${simulatedBrokerHost(id)}:9092`,
         'offsets.topic.num.partitions': '2',
         'share.coordinator.state.topic.num.partitions': '2',
         ...settings,
@@ -101,7 +101,7 @@ export class ShareWorld {
   connect(broker: number, version: 'oldest' | 'newest' = 'newest'): Promise<KafkaLink> {
     return KafkaLink.open({
       ports: this.#ports,
-      address: `${hostOf(broker)}:9092`,
+      address: `${simulatedBrokerHost(broker)}:9092`,
       clientId: 'worker',
       requestTimeoutMs: 60_000,
       choose: (_, min, max) => (version === 'newest' ? max : min),

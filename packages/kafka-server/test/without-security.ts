@@ -1,4 +1,4 @@
-import { StateBudgets } from '@relevo/base/state-budgets';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { ThreadBudget } from '@relevo/base/thread-budget';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
@@ -27,7 +27,7 @@ export function withoutSecurity() {
     clock: { monotonicMs: () => 0 },
     metrics: new PromMetrics(),
     access: new AccessControl(),
-    stateBudgets: new StateBudgets(Infinity),
+    stateBudgets: new StateMemoryBudgets(Infinity),
     image: () => EMPTY_IMAGE,
   };
   return {

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { kafkaErrorCode } from '#compiled/error-numbers';
-import { WORKAROUNDS, ClientWorkarounds } from '#compiled/workarounds';
+import { KAFKA_CLIENT_WORKAROUNDS, ClientWorkarounds } from '#compiled/workarounds';
 import { expect, test } from 'vitest';
 import { DoorWorld } from './door-world.ts';
 
@@ -82,5 +82,5 @@ test('the manual lists each workaround with its clients and its upstream issue',
     const upstream = /github\.com\/(.*)\)/.exec(row)?.[1].replace('/issues/', '#');
     return [name, { clients, upstream }];
   });
-  expect(Object.fromEntries(rows)).toEqual(WORKAROUNDS);
+  expect(Object.fromEntries(rows)).toEqual(KAFKA_CLIENT_WORKAROUNDS);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { decideBatch } from '../src/producers/batch-decision.ts';
+import { classifyProducerBatch } from '../src/producers/batch-decision.ts';
 
 /** The log remembers sequences 10 to 12 of epoch 1, at offsets 100 to 102. */
 const batches = [10, 11, 12].map((sequence) => ({
@@ -57,7 +57,7 @@ test.each([
   ['in the store, from after the restore', 'repeat', 11, { restore: restored(50, 200, 50) }],
   ['in the store, from before the restore', 'repeatAcrossRestore', 11, { restore: restored(150, 200, 150) }],
 ])('%s: %s', (_, expected, sequence, facts) => {
-  const decision = decideBatch(
+  const decision = classifyProducerBatch(
     { producerId: 7, producerEpoch: 1, baseSequence: sequence, lastSequence: sequence, ...facts },
     { kind: 'sdk', isIdIssued: true, isAdmitted: false, entry: { epoch: 1, batches }, ...facts },
     facts.restore,

@@ -6,7 +6,7 @@ import { offsetFileName } from '#compiled/files/file-names';
 import type { RepairOutcome } from '#compiled/repair/log-repair';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import type { RepairPeer, ReplicaBatches } from '#compiled/repair/peer-batches';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import { decompressRecords } from '@relevo/record/records';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
@@ -110,7 +110,7 @@ export class Replica implements RepairPeer {
   async values(): Promise<Map<string, number>> {
     const { log } = this;
     const values = new Map<string, number>();
-    const filter = new BatchFilter(log.transactions.aborted.between(0, log.logEndOffset));
+    const filter = new ReadBatchFilter(log.transactions.aborted.between(0, log.logEndOffset));
     for (const bytes of await readAll(log)) {
       if (!filter.isVisible(readBatchHeader(bytes))) continue;
       for (const record of await decompressRecords(bytes, 0, simulatedCodecs, 2 ** 20)) {

@@ -8,12 +8,12 @@ import { describe, expect, test } from 'vitest';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { DEFAULT_LOG_CONFIG } from '#compiled/files/log-config';
-import { encodeSnapshot } from '#compiled/producers/producer-snapshot';
+import { encodeProducerSnapshot } from '#compiled/producers/producer-snapshot';
 import { ProducerState } from '#compiled/producers/producer-state';
 import { nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import type { EventOwner } from '@relevo/simulation/scheduler';
+import type { SimulatedEventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
   NOW_MS,
@@ -99,7 +99,13 @@ interface Kept {
 /** A model of the log: what was appended, and what must still exist. */
 class History {
   readonly disk: SimulatedDisk;
-  process: EventOwner = { name: 'none', host: 'none', alive: false, paused: false, held: [] };
+  process: SimulatedEventOwner = {
+    name: 'none',
+    host: 'none',
+    alive: false,
+    paused: false,
+    held: [],
+  };
   log: PartitionLog;
   batches: Kept[] = [];
   /** The states before truncations that a power cut may still undo. */
@@ -305,7 +311,7 @@ class History {
     if (!this.knowsProducers) return;
     const state = new ProducerState(DEFAULT_LOG_CONFIG.producerIdExpirationMs);
     for (const { bytes } of this.batches) state.note(readBatchHeader(bytes));
-    expect(this.log.producerSnapshot()).toEqual(encodeSnapshot(state.entries(), crc32c));
+    expect(this.log.producerSnapshot()).toEqual(encodeProducerSnapshot(state.entries(), crc32c));
   }
 
   checkEpochs(start: Offset): void {

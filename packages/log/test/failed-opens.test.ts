@@ -1,9 +1,9 @@
 /** An open that finds no file descriptor is never damage, and what earlier releases made of it is undone. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import type { EventOwner } from '@relevo/simulation/scheduler';
+import type { SimulatedEventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { describe, expect, test } from 'vitest';
-import { replaceFileNow } from '#compiled/files/checkpoint-file';
+import { replaceFileDurablyBlocking } from '#compiled/files/checkpoint-file';
 import {
   NOW_MS,
   TOPIC_ID,
@@ -16,7 +16,7 @@ import {
 } from './support.ts';
 
 function start(disk: SimulatedDisk) {
-  const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
+  const owner: SimulatedEventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   const directory = openDirectory(disk.port(owner));
   const options = { topic: 'orders', partition: 0, topicId: TOPIC_ID, nowMs: NOW_MS };
   return {
@@ -108,7 +108,7 @@ describe('a log that an earlier release has noted as failed', () => {
     await kill();
     const path = '/data/meta.properties';
     const older = utf8Decode(disk.contents(path)).replace('failures.version=2\n', '');
-    replaceFileNow(disk.port(), path, utf8Encode(older));
+    replaceFileDurablyBlocking(disk.port(), path, utf8Encode(older));
   }
 
   async function failSync(disk: SimulatedDisk, log, values: string[]): Promise<void> {

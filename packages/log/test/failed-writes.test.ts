@@ -3,11 +3,11 @@
  * the disk.
  */
 import { describe, expect, test } from 'vitest';
-import { acceptLoss } from '#compiled/tools/accept-loss';
+import { acceptLogDataLoss } from '#compiled/tools/accept-loss';
 import type { LogDirectory } from '#compiled/directory/log-directory';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import type { EventOwner } from '@relevo/simulation/scheduler';
+import type { SimulatedEventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
   NOW_MS,
@@ -30,7 +30,7 @@ interface Broker {
 }
 
 function start(disk: SimulatedDisk): Broker {
-  const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
+  const owner: SimulatedEventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   const directory = openDirectory(disk.port(owner));
   return {
     directory,
@@ -113,10 +113,12 @@ describe('a log with a failed sync', () => {
   test('is opened after the loss was accepted, and its records are on the disk', async () => {
     const disk = newDisk();
     await failed(disk);
-    expect(() => acceptLoss(disk.port(), '/data', ['orders-1'])).toThrowError(
+    expect(() => acceptLogDataLoss(disk.port(), '/data', ['orders-1'])).toThrowError(
       /orders-1 is not offline here \(offline logs: orders-0\)/,
     );
-    expect(acceptLoss(disk.port(), '/data', ['orders-0'])).toMatchObject([{ name: 'orders-0' }]);
+    expect(acceptLogDataLoss(disk.port(), '/data', ['orders-0'])).toMatchObject([
+      { name: 'orders-0' },
+    ]);
     disk.crash();
     const broker = start(disk);
     const log = broker.open();
@@ -162,7 +164,7 @@ describe('a log with a failed sync', () => {
       const disk = newDisk();
       await failed(disk);
       disk.fail({ operation, path: /orders-0/ });
-      expect(() => acceptLoss(disk.port(), '/data', ['orders-0']), operation).toThrowError();
+      expect(() => acceptLogDataLoss(disk.port(), '/data', ['orders-0']), operation).toThrowError();
       expect(outcome(() => start(disk).open())).toMatch(NOT_TRUSTED);
     }
   });
@@ -195,7 +197,7 @@ describe('a log with a failed sync', () => {
       await second.directory.checkpoint(new Map());
       second.kill();
       if (damage === 'unreadable') disk.fail({ operation: 'read', path: new RegExp(path) });
-      acceptLoss(disk.port(), '/data', ['orders-0']);
+      acceptLogDataLoss(disk.port(), '/data', ['orders-0']);
       const kept = damage === 'no directory' ? [] : ['a', 'b', 'c', 'd', 'e', 'f'].slice(0, middle);
       for (const life of [1, 2]) {
         const broker = start(disk);
@@ -246,7 +248,7 @@ describe('a log with a failed sync', () => {
     expect(disk.port().exists('/data/failed-logs')).toBe(false);
     if (then === 'a deletion') await broker.directory.delete('orders-0', TOPIC_ID);
     broker.kill();
-    if (then === 'accept-loss') acceptLoss(disk.port(), '/data', ['orders-0']);
+    if (then === 'accept-loss') acceptLogDataLoss(disk.port(), '/data', ['orders-0']);
     if (then === 'a restart and a power cut') {
       start(disk).kill();
       disk.crash();
@@ -258,7 +260,7 @@ describe('a log with a failed sync', () => {
     const disk = newDisk();
     await failed(disk);
     disk.flipBit('/data/failed-logs', 4, 1);
-    expect(() => acceptLoss(disk.port(), '/data', ['orders-1'])).toThrowError(
+    expect(() => acceptLogDataLoss(disk.port(), '/data', ['orders-1'])).toThrowError(
       /Start the broker once/,
     );
     let broker = start(disk);
@@ -274,7 +276,7 @@ describe('a log with a failed sync', () => {
     expect(outcome(() => broker.open())).toMatch(NOT_TRUSTED);
     broker.kill();
     // The other has no copy.
-    acceptLoss(disk.port(), '/data', ['orders-0']);
+    acceptLogDataLoss(disk.port(), '/data', ['orders-0']);
     expect(outcome(() => start(disk).open())).toBe('ends at 6');
   });
 
@@ -430,7 +432,7 @@ test('accept-loss keeps all bytes before an unreadable sector', async () => {
     };
     return file;
   };
-  acceptLoss(port, '/data', ['orders-0']);
+  acceptLogDataLoss(port, '/data', ['orders-0']);
   expect(disk.contents(segment)).toHaveLength(badFrom);
   expect(outcome(() => start(disk).open())).toBe('ends at 2');
 });

@@ -3,7 +3,7 @@ import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { FreeSpace } from '#compiled/files/free-space';
-import { GroupCommit } from '#compiled/files/group-commit';
+import { FsyncGroupCommit } from '#compiled/files/group-commit';
 import type { LogError } from '#compiled/files/log-error';
 import type { RetentionHold } from '#compiled/partition/retention';
 import {
@@ -36,7 +36,7 @@ describe('sync', () => {
   test('is shared: all calls during a run share the next one', async () => {
     let runs = 0;
     const gates: (() => void)[] = [];
-    const commit = new GroupCommit(() => {
+    const commit = new FsyncGroupCommit(() => {
       runs++;
       return new Promise((resolve) => gates.push(resolve));
     });

@@ -11,7 +11,10 @@ import { LeaderEpochCache } from '#compiled/files/leader-epoch-cache';
 import { LOG_ERRORS, LogError } from '#compiled/files/log-error';
 import type { LogErrorKind } from '#compiled/files/log-error';
 import { OffsetIndex } from '#compiled/segment/offset-index';
-import { decodeSnapshot, encodeSnapshot } from '#compiled/producers/producer-snapshot';
+import {
+  decodeProducerSnapshot,
+  encodeProducerSnapshot,
+} from '#compiled/producers/producer-snapshot';
 import { ProducerState } from '#compiled/producers/producer-state';
 import { TimeIndex } from '#compiled/segment/time-index';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -195,29 +198,29 @@ describe('the producer snapshot', () => {
 
   test('restores all five batches of each producer', () => {
     const state = filled();
-    const bytes = encodeSnapshot(state.entries(), crc32c);
+    const bytes = encodeProducerSnapshot(state.entries(), crc32c);
     const restored = new ProducerState(86_400_000);
-    restored.restore(decodeSnapshot(bytes, crc32c) ?? []);
+    restored.restore(decodeProducerSnapshot(bytes, crc32c) ?? []);
     expect(restored.entries()).toEqual(state.entries());
     expect(restored.entries()[0]?.batches.length).toBe(5);
-    expect(encodeSnapshot(restored.entries(), crc32c)).toEqual(bytes);
+    expect(encodeProducerSnapshot(restored.entries(), crc32c)).toEqual(bytes);
   });
 
   test('a snapshot from an older version, with times in its tail, can be read', () => {
     const state = filled();
-    const bytes = encodeSnapshot(state.entries(), crc32c);
-    expect(decodeSnapshot(withTimes(bytes, state.entries().length), crc32c)).toEqual(
-      decodeSnapshot(bytes, crc32c),
+    const bytes = encodeProducerSnapshot(state.entries(), crc32c);
+    expect(decodeProducerSnapshot(withTimes(bytes, state.entries().length), crc32c)).toEqual(
+      decodeProducerSnapshot(bytes, crc32c),
     );
   });
 
   test('any byte changed or missing is noticed', () => {
-    const bytes = encodeSnapshot(filled().entries(), crc32c);
+    const bytes = encodeProducerSnapshot(filled().entries(), crc32c);
     for (let place = 0; place < bytes.length; place++) {
       const damaged = bytes.slice();
       damaged[place] = (damaged[place] ?? 0) ^ 0x10;
-      expect(decodeSnapshot(damaged, crc32c)).toBeUndefined();
-      expect(decodeSnapshot(bytes.subarray(0, place), crc32c)).toBeUndefined();
+      expect(decodeProducerSnapshot(damaged, crc32c)).toBeUndefined();
+      expect(decodeProducerSnapshot(bytes.subarray(0, place), crc32c)).toBeUndefined();
     }
   });
 });

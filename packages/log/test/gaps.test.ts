@@ -10,7 +10,7 @@ import type { LogConfig } from '#compiled/files/log-config';
 import type { PartitionLogOptions } from '#compiled/segment/log-types';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import { verifyLog } from '#compiled/tools/verify-log';
-import { baseOffsetAt, nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { batchesOf } from '@relevo/record/validate';
 import { compactClosedLog } from '@relevo/simulation/compaction';
@@ -261,9 +261,9 @@ describe('damage of a compacted log is noticed:', () => {
   const cutOut = (disk: SimulatedDisk, path: string, index: number): void => {
     const bytes = disk.contents(path);
     let from = 0;
-    for (let each = 0; each < index; each++) from += sizeInBytesAt(bytes, from);
-    disk.overwrite(path, bytes.subarray(from + sizeInBytesAt(bytes, from)), from);
-    disk.shorten(path, bytes.length - sizeInBytesAt(bytes, from));
+    for (let each = 0; each < index; each++) from += batchSizeAt(bytes, from);
+    disk.overwrite(path, bytes.subarray(from + batchSizeAt(bytes, from)), from);
+    disk.shorten(path, bytes.length - batchSizeAt(bytes, from));
   };
 
   const EARLY: Keeps = (offset) => offset % 4 === 0;

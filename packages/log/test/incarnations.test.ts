@@ -1,8 +1,8 @@
 import { uuidFromBytes } from '@relevo/base/ids';
 import { isRestoredFromOldCopy, incarnationNumber } from '@relevo/base/incarnation';
 import { utf8Encode } from '@relevo/base/bytes';
-import { replaceFileNow } from '#compiled/files/checkpoint-file';
-import { beginIncarnation } from '#compiled/directory/incarnations';
+import { replaceFileDurablyBlocking } from '#compiled/files/checkpoint-file';
+import { recordBrokerIncarnation } from '#compiled/directory/incarnations';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { Prng } from '@relevo/simulation/prng';
 import { beforeEach, expect, test } from 'vitest';
@@ -11,7 +11,7 @@ let disk: SimulatedDisk;
 let drawn = 0;
 
 const begin = (): readonly string[] =>
-  beginIncarnation(disk.port(), '/data', uuidFromBytes(new Uint8Array(16).fill(++drawn)));
+  recordBrokerIncarnation(disk.port(), '/data', uuidFromBytes(new Uint8Array(16).fill(++drawn)));
 
 beforeEach(() => {
   disk = new SimulatedDisk({ prng: new Prng(1) });
@@ -68,7 +68,7 @@ test('one damaged or missing file does not make the directory an old copy; two d
 test('a file of an older version is read', () => {
   const port = disk.port();
   const before = `1.${'A'.repeat(21)}Q\n2.${'B'.repeat(21)}Q\n`;
-  replaceFileNow(port, '/data/incarnations', utf8Encode(before));
+  replaceFileDurablyBlocking(port, '/data/incarnations', utf8Encode(before));
   expect(begin().map(incarnationNumber)).toEqual([1, 2, 3]);
 });
 

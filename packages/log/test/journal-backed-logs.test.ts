@@ -3,7 +3,7 @@
  * any shutdown or crash, whether or not the log had its own files by then. Missing ones must be
  * reported.
  */
-import { acceptLoss } from '#compiled/tools/accept-loss';
+import { acceptLogDataLoss } from '#compiled/tools/accept-loss';
 import { describe, expect, test } from 'vitest';
 import { uuid } from '@relevo/base/ids';
 import type { PartitionLog } from '#compiled/partition/partition-log';
@@ -191,7 +191,7 @@ describe('a journal-backed log', () => {
     expect(kindOf(() => open(next, 0))).toBe('corrupt');
     expect(kindOf(() => open(next, 1))).toBe('no error');
     die(next);
-    acceptLoss(life.disk.port(), '/data', ['orders-0']);
+    acceptLogDataLoss(life.disk.port(), '/data', ['orders-0']);
     expect([...(await readValues(open(begin(life.disk), 0))).values()]).toEqual(['a']);
   });
 

@@ -1,18 +1,22 @@
 import { concatBytes } from '@relevo/base/bytes';
-import { EntryWriter, encodeKey, scanEntries } from '#compiled/journal/entries';
+import {
+  JournalEntryWriter,
+  encodeJournalLogKey,
+  scanJournalEntries,
+} from '#compiled/journal/entries';
 import { crc32c } from '@relevo/record/crc32c';
 import { expect, test } from 'vitest';
 
-const key = encodeKey({ topicId: 'A'.repeat(22), topic: 'orders', partition: 0 });
+const key = encodeJournalLogKey({ topicId: 'A'.repeat(22), topic: 'orders', partition: 0 });
 const records = new Uint8Array(50).fill(7);
-const writer = new EntryWriter(crc32c);
+const writer = new JournalEntryWriter(crc32c);
 writer.add(key, { kind: 'journalBacked', position: 0, records });
 const entry = writer.take();
 
 function gapsOf(...parts: Uint8Array[]): string[] {
   const gaps: string[] = [];
   const bad = ({ isTorn }) => void gaps.push(isTorn ? 'torn' : 'damaged');
-  scanEntries(concatBytes(parts), crc32c, { entry: () => undefined, bad });
+  scanJournalEntries(concatBytes(parts), crc32c, { entry: () => undefined, bad });
   return gaps;
 }
 

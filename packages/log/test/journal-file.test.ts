@@ -1,4 +1,4 @@
-import { encodeKey, scanEntries } from '#compiled/journal/entries';
+import { encodeJournalLogKey, scanJournalEntries } from '#compiled/journal/entries';
 import { JournalFile } from '#compiled/journal/journal-file';
 import { readFile } from '@relevo/log/files/checkpoint-file';
 import { crc32c } from '@relevo/record/crc32c';
@@ -11,12 +11,12 @@ test('a sync writes off the event loop, and a write that overtakes it leaves no 
   const port = disk.port();
   port.makeDirectory('/data');
   const file = new JournalFile(port, '/data/journal.1', 1, crc32c);
-  const key = encodeKey({ topicId: 'A'.repeat(22), topic: 'orders', partition: 0 });
+  const key = encodeJournalLogKey({ topicId: 'A'.repeat(22), topic: 'orders', partition: 0 });
   const append = (length: number) =>
     file.append(key, { kind: 'journalBacked', position: 0, records: new Uint8Array(length) });
   const stored = () => {
     const found: string[] = [];
-    scanEntries(readFile(port, file.path), crc32c, {
+    scanJournalEntries(readFile(port, file.path), crc32c, {
       entry: () => void found.push('entry'),
       bad: () => void found.push('gap'),
     });

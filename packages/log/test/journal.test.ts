@@ -1,10 +1,10 @@
 /** Small appends of logs with files of their own: the journal makes them durable. */
 import { writeFailedLogs } from '#compiled/directory/failed-logs';
-import { acceptLoss } from '#compiled/tools/accept-loss';
+import { acceptLogDataLoss } from '#compiled/tools/accept-loss';
 import { describe, expect, test } from 'vitest';
 import { utf8Decode } from '@relevo/base/bytes';
-import { JournalRound } from '@relevo/log/journal/journal-round';
-import { withJournal } from '#compiled/tools/journal-view';
+import { JournalSyncRound } from '@relevo/log/journal/journal-round';
+import { overlayJournalOnDisk } from '#compiled/tools/journal-view';
 import { begin, die, open, turn } from './lives.ts';
 import { TOPIC_ID, appendValues, at, kindOf, newDisk, readValues } from './support.ts';
 
@@ -50,7 +50,9 @@ test('one sync covers a hundred logs, and a start brings the records back', asyn
   const length = life.log.sizeBytes;
   cutPower(life);
   expect(life.disk.contents(SEGMENT).length).toBe(length / 4);
-  expect(withJournal(life.disk.port(), '/data').disk.open(SEGMENT, 'readOnly').size()).toBe(length);
+  expect(
+    overlayJournalOnDisk(life.disk.port(), '/data').disk.open(SEGMENT, 'readOnly').size(),
+  ).toBe(length);
   const next = begin(life.disk);
   for (const partition of [0, 99])
     expect(await valuesOf(open(next, partition, TOPIC_ID))).toEqual(['a', 'b', 'c', 'd']);
@@ -101,7 +103,7 @@ test.each([
 
 describe('a round', () => {
   function roundWith(log, value) {
-    const round = new JournalRound();
+    const round = new JournalSyncRound();
     appendValues(log, [value]);
     expect(log.joinRound(round)).toBe(true);
     return round.run();
@@ -141,7 +143,7 @@ describe('a round', () => {
     disk.hang(/orders/);
     void log.flush();
     appendValues(log, ['d']);
-    expect(log.joinRound(new JournalRound())).toBe(false);
+    expect(log.joinRound(new JournalSyncRound())).toBe(false);
   });
 });
 
@@ -335,7 +337,7 @@ describe('an offline log', () => {
     expect(journalsOf(life.disk).length).toBeLessThan(3);
     expect(Buffer.from(life.disk.contents(JOURNAL)).includes('other')).toBe(false);
     cutPower(life);
-    acceptLoss(life.disk.port(), '/data', ['orders-0']);
+    acceptLogDataLoss(life.disk.port(), '/data', ['orders-0']);
     const next = begin(life.disk);
     expect(await valuesOf(open(next, 0, TOPIC_ID))).toEqual(['a', 'b', 'c']);
     expect(await valuesOf(open(next, 1, TOPIC_ID))).toHaveLength(103);
@@ -440,12 +442,14 @@ describe('damage', () => {
       for (const one of ['first', 'last']) await life.write(one);
       cutPower(life);
       flip(life, value);
-      expect(withJournal(life.disk.port(), '/data').damaged).toEqual(new Set(['/data/orders-1']));
+      expect(overlayJournalOnDisk(life.disk.port(), '/data').damaged).toEqual(
+        new Set(['/data/orders-1']),
+      );
       const next = begin(life.disk);
       expect(await valuesOf(open(next, 0, TOPIC_ID))).toHaveLength(5);
       expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
       await stopOffline(next, 'orders-1');
-      acceptLoss(life.disk.port(), '/data', ['orders-1']);
+      acceptLogDataLoss(life.disk.port(), '/data', ['orders-1']);
       for (let starts = 0; starts < 2; starts++) {
         const later = begin(life.disk);
         expect((await valuesOf(open(later, 1, TOPIC_ID))).join('')).toBe(left);
@@ -464,7 +468,7 @@ describe('damage', () => {
     expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(true);
     expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
     await stopOffline(next, 'orders-1');
-    const accept = (name) => acceptLoss(life.disk.port(), '/data', [name]);
+    const accept = (name) => acceptLogDataLoss(life.disk.port(), '/data', [name]);
     expect(() => accept('orders-0')).toThrow('(offline logs: orders-1)');
     accept('orders-1');
     expect(await valuesOf(open(begin(life.disk), 1, TOPIC_ID))).toEqual(['a', 'b']);

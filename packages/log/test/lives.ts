@@ -3,18 +3,18 @@ import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { LogDirectory } from '#compiled/directory/log-directory';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import type { EventOwner } from '@relevo/simulation/scheduler';
+import type { SimulatedEventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { NOW_MS, config, openDirectory } from './support.ts';
 
 export interface Life {
   readonly directory: LogDirectory;
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
   readonly disk: SimulatedDisk;
 }
 
 export function begin(disk: SimulatedDisk, journalBackedBytesMax?: number): Life {
-  const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
+  const owner: SimulatedEventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   const directory = openDirectory(disk.port(owner), { journalBackedBytesMax });
   return { directory, owner, disk };
 }

@@ -4,7 +4,7 @@ import { brokerId } from '@relevo/base/ids';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { LogDirectory } from '#compiled/directory/log-directory';
-import { encodeCheckpoint, replaceFileNow } from '#compiled/files/checkpoint-file';
+import { encodeCheckpoint, replaceFileDurablyBlocking } from '#compiled/files/checkpoint-file';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import { begin, die, open, turn } from './lives.ts';
 import type { Life } from './lives.ts';
@@ -120,7 +120,7 @@ test('a start does not read quiet logs, and their damage is found when they are 
 
 test('a wrong topic id in durable-logs does not make a log foreign', async () => {
   const first = await quiet(1, 'files');
-  replaceFileNow(
+  replaceFileDurablyBlocking(
     first.disk.port(),
     '/data/durable-logs',
     encodeCheckpoint([`orders 0 ${OTHER_TOPIC_ID}`]),

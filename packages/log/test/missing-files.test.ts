@@ -9,7 +9,7 @@ import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
-import type { EventOwner } from '@relevo/simulation/scheduler';
+import type { SimulatedEventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
   DIRECTORY,
@@ -34,7 +34,7 @@ interface Broker {
 }
 
 function start(disk: SimulatedDisk): Broker {
-  const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
+  const owner: SimulatedEventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   const directory = openDirectory(disk.port(owner));
   const die = (): void => {
     owner.alive = false;

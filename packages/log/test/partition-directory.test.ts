@@ -4,8 +4,8 @@ import { describe, expect, test } from 'vitest';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { LogDirectory } from '#compiled/directory/log-directory';
 import {
-  ORDINARY_TOPIC_MAX,
-  deletedDirectory,
+  UNHASHED_TOPIC_LENGTH_MAX,
+  deletedLogDirectoryName,
   identifyPartition,
   isPartitionDirectory,
   partitionDirectory,
@@ -38,7 +38,7 @@ const any = fc.oneof(fc.record({ topic: legal, number: partition }), similar);
 describe('the directory of a partition', () => {
   test('has the same name as in Kafka, unless the topic name is long', () => {
     expect(partitionDirectory('orders', 3)).toBe('orders-3');
-    const most = 'x'.repeat(ORDINARY_TOPIC_MAX);
+    const most = 'x'.repeat(UNHASHED_TOPIC_LENGTH_MAX);
     expect(partitionDirectory(most, 0)).toBe(`${most}-0`);
     expect(partitionDirectory(`${most}x`, 12)).toMatch(/^x{100}~[0-9a-f]{64}-12$/);
   });
@@ -50,7 +50,7 @@ describe('the directory of a partition', () => {
         const isSame = a.topic === b.topic && a.number === b.number;
         expect(directory === partitionDirectory(b.topic, b.number)).toBe(isSame);
         for (const other of [
-          deletedDirectory(directory, TOPIC_ID),
+          deletedLogDirectoryName(directory, TOPIC_ID),
           setAsideDirectory(directory, TOPIC_ID, NOW_MS),
           'quorum',
         ]) {
@@ -67,7 +67,7 @@ describe('the directory of a partition', () => {
       fc.property(any, ({ topic, number }) => {
         const directory = partitionDirectory(topic, number);
         const names = [
-          deletedDirectory(directory, TOPIC_ID),
+          deletedLogDirectoryName(directory, TOPIC_ID),
           setAsideDirectory(directory, TOPIC_ID, 8.64e15),
         ];
         for (const name of names) expect(utf8Encode(name).length).toBeLessThanOrEqual(255);

@@ -1,6 +1,6 @@
 /** Repairs of compacted logs that random runs rarely reach (`range-repair-model.long.test.ts`). */
 import { describe, expect, test, vi } from 'vitest';
-import { encodeCheckpoint, replaceFileNow } from '#compiled/files/checkpoint-file';
+import { encodeCheckpoint, replaceFileDurablyBlocking } from '#compiled/files/checkpoint-file';
 import type { RepairPeer } from '#compiled/repair/peer-batches';
 import { DAY_MS, Replica } from './compacting-replica.ts';
 import { DIRECTORY, NOW_MS, at, batch, compact, epoch, markerBatch, readAll } from './support.ts';
@@ -50,7 +50,11 @@ describe('a deleted key does not come back', () => {
     const [own, peer] = replicas(around(value(), tombstone()));
     await own.compactOn(0, 1);
     const path = `${DIRECTORY}/compaction-checkpoint`;
-    replaceFileNow(own.disk.port(), path, encodeCheckpoint(['gaps below 12', 'compacted to 12']));
+    replaceFileDurablyBlocking(
+      own.disk.port(),
+      path,
+      encodeCheckpoint(['gaps below 12', 'compacted to 12']),
+    );
     await own.restart(false);
     await own.loseBatches(0);
     expect(await own.repairFrom(peer)).toBe('impossible');

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import type { Disk, DiskFile } from '@relevo/base/ports';
-import { runInSlices } from '#compiled/files/steps';
+import { runStepsInTimeSlices } from '#compiled/files/steps';
 import { PartitionLog } from '#compiled/partition/partition-log';
 import { CompactionGaps } from '#compiled/files/gaps';
 import { classifyInvalidTailSteps } from '#compiled/recovery/torn-tail';
@@ -244,7 +244,7 @@ describe('work in steps', () => {
       { disk: disk.port(), crc32c, logger: recordingLogger() },
     );
     const pace = { yieldIfDue: (): undefined => void turns++ };
-    const found = await runInSlices(steps, pace);
+    const found = await runStepsInTimeSlices(steps, pace);
     expect(turns).toBeGreaterThan(12);
     expect(found.logEndOffset).toBe(log.logEndOffset);
     expect(bytesEqual(found.producerSnapshot(), log.producerSnapshot())).toBe(true);

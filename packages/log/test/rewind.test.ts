@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { DiskError } from '@relevo/base/ports';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
-import { withoutRecords } from '#compiled/compaction/compacted-batch';
+import { batchWithHeaderOnly } from '#compiled/compaction/compacted-batch';
 import {
   NOW_MS,
   TOPIC_ID,
@@ -57,7 +57,7 @@ test.each([
       const first = open(watched);
       appendValues(first.log, ['a', 'b', 'c', 'd']);
       const gap = batch({ count: 6, baseOffset: 4, leaderEpoch: 0 });
-      first.log.appendAsFollower(withoutRecords(gap, readBatchHeader(gap), crc32c), NOW_MS);
+      first.log.appendAsFollower(batchWithHeaderOnly(gap, readBatchHeader(gap), crc32c), NOW_MS);
       appendValues(first.log, ['e', 'f', 'g', 'h', 'i', 'j']);
       first.log.deleteRecordsBefore(at(start));
       await first.checkpoint();

@@ -3,7 +3,7 @@ import { brokerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Disk, LogFields, Logger } from '@relevo/base/ports';
-import type { PassEnd } from '#compiled/compaction/compaction-pass';
+import type { CompactionPassOutcome } from '#compiled/compaction/compaction-pass';
 import { LogDirectory, type LogDirectoryOptions } from '#compiled/directory/log-directory';
 import { DEFAULT_LOG_CONFIG } from '#compiled/files/log-config';
 import type { LogConfig } from '#compiled/files/log-config';
@@ -11,7 +11,7 @@ import { LogError } from '#compiled/files/log-error';
 import { PartitionLog } from '#compiled/partition/partition-log';
 import type { PartitionLogDeps, PartitionLogOptions } from '#compiled/segment/log-types';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
 import { encodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
@@ -158,7 +158,7 @@ export async function readAll(
     const slice = await log.read(next, maxBytes, upTo, true);
     if (slice.length === 0) break;
     for (let place = 0; place < slice.length;) {
-      const size = sizeInBytesAt(slice, place);
+      const size = batchSizeAt(slice, place);
       batches.push(slice.subarray(place, place + size));
       next = nextOffsetAt(slice, place);
       place += size;
@@ -205,7 +205,7 @@ interface CompactOptions {
 export async function compact(
   log: PartitionLog,
   options: CompactOptions = {},
-): Promise<PassEnd | undefined> {
+): Promise<CompactionPassOutcome | undefined> {
   await settle(log);
   const { nowMs = NOW_MS, stable = log.logEndOffset, mapBytes = 2 ** 20 } = options;
   const dirt = log.compaction.dirtyRange(stable, nowMs);

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { batchesOf, endOffsetOf } from '@relevo/record/validate';
@@ -232,7 +232,7 @@ async function readCommitted(
     const bytes = await log.read(at(from), maxBytes, at(stable), true);
     const to = endOffsetOf(bytes) ?? stable;
     let aborted = log.transactions.aborted.between(from, to);
-    const filter = new BatchFilter(aborted);
+    const filter = new ReadBatchFilter(aborted);
     for (const place of batchesOf(bytes)) {
       const header = readBatchHeader(bytes, place.at);
       const { baseOffset, producerId, isControl, recordCount } = header;

@@ -1,6 +1,6 @@
 /** The rules of a log for transactional batches and markers, and its index of aborted transactions. */
 import { describe, expect, test } from 'vitest';
-import type { NewMarker } from '#compiled/segment/markers';
+import type { NewTransactionMarker } from '#compiled/segment/markers';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import { verifyLog } from '#compiled/tools/verify-log';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -33,8 +33,8 @@ const send = (log: PartitionLog, spec: BatchSpec = {}): string =>
     NOW_MS,
   ).kind;
 
-function end(log: PartitionLog, changes: Partial<NewMarker> = {}): string {
-  const marker: NewMarker = {
+function end(log: PartitionLog, changes: Partial<NewTransactionMarker> = {}): string {
+  const marker: NewTransactionMarker = {
     producerId: 7,
     producerEpoch: 1,
     result: 'commit',

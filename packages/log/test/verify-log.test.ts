@@ -3,7 +3,7 @@ import { encodeCheckpoint } from '#compiled/files/checkpoint-file';
 import { requiredOffsetRange } from '#compiled/recovery/required-range';
 import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
 import type { RequiredOffsetRange } from '#compiled/recovery/required-range';
-import type { LogReport } from '#compiled/tools/verify-log';
+import type { LogVerificationReport } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
@@ -27,7 +27,7 @@ const known = (recoveryPoint: number): RequiredOffsetRange =>
     truncation: undefined,
   });
 
-const verify = (disk: SimulatedDisk, recoveryPoint = 0): LogReport =>
+const verify = (disk: SimulatedDisk, recoveryPoint = 0): LogVerificationReport =>
   verifyLog({ directory: DIRECTORY, known: known(recoveryPoint) }, { disk: disk.port(), crc32c });
 
 async function filled(): Promise<SimulatedDisk> {

@@ -3,32 +3,36 @@
  * rule when the source has removed it, and never touches other rules.
  */
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
-import { aclKey, coversName } from '@relevo/base/rights';
+import { aclKey, aclCoversResourceName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
-import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import type { AccessRule } from '@relevo/controller/parts/security';
-import { ANY, aclOf } from '@relevo/kafka-protocol/acl-bindings';
+import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { AclMetadataRecord } from '@relevo/controller/parts/security';
+import { KAFKA_ACL_ANY_CODE, aclFromKafkaBinding } from '@relevo/kafka-protocol/acl-bindings';
 import {
   DescribeAclsApi,
   DescribeClientQuotasApi,
   DescribeUserScramCredentialsApi,
 } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorCallerFactory, LocalAcls } from './broker-services.ts';
-import { mirrorCaller, formatFinding } from './copy-support.ts';
+import { mirrorCaller, formatMessageWithNames } from './copy-support.ts';
 import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
-import { coversTopic as covers, otherTeamsResources, unmirroredTopics } from './local-resources.ts';
+import {
+  aclCoversAnyTopic as covers,
+  otherTeamsResources,
+  unmirroredTopics,
+} from './local-resources.ts';
 import { narrowedDenyAcls, createAclNarrower } from './narrowed-acls.ts';
 import type { NarrowedAclsDeps, AclNarrower } from './narrowed-acls.ts';
 import {
-  aclsCopiedBy,
-  isPattern,
+  aclsCopiedByMirror,
+  isWildcardOrPrefixAcl,
   copyableAcls,
   formatAclFinding,
   formatAcl,
 } from './copyable-acls.ts';
 import type { CopyableAcls } from './copyable-acls.ts';
-import { SourceError } from './source/source.ts';
+import { MirrorSourceError } from './source/source.ts';
 
 const RULES_PER_CHANGE = 500;
 const USERS_SHOWN_MAX = 200;
@@ -86,16 +90,16 @@ export class AclSync {
       ...offer.warnings,
       ...formatAclFinding(
         "these ACLs will also apply to this cluster's own resources with such names",
-        changes.filter(isPattern),
+        changes.filter(isWildcardOrPrefixAcl),
       ),
       ...formatAclFinding('ACLs on the cluster are not copied', rules.filter(isOfCluster)),
       ...formatAclFinding(
         'these ACLs are not copied, because they concern nothing that the mirror selects',
         unselected.filter((rule) => !isOfCluster(rule)),
       ),
-      ...formatFinding(
+      ...formatMessageWithNames(
         'the members of these principals are not copied',
-        [...aclsCopiedBy(image(), link), ...changes]
+        [...aclsCopiedByMirror(image(), link), ...changes]
           .map(({ principal }) => principal)
           .filter((one) => !one.startsWith('User:')),
       ),
@@ -114,7 +118,7 @@ export class AclSync {
 
   #followed({ name }: MirrorLink): string[] {
     return topicsOfMirror(this.#deps.image(), name)
-      .filter(followsSource)
+      .filter(isTopicStillMirrored)
       .map((one) => one.name);
   }
 
@@ -122,12 +126,12 @@ export class AclSync {
   async copy(link: MirrorLink): Promise<string[]> {
     const { image, acls } = this.#deps;
     if (!link.options.acls)
-      return formatFinding(
+      return formatMessageWithNames(
         'without --acls, these copied ACLs no longer follow the source',
-        aclsCopiedBy(image(), link).map(formatAcl),
+        aclsCopiedByMirror(image(), link).map(formatAcl),
       );
     const { rules, code } = await readSourceAcls(link);
-    if (code !== 'NONE') throw new SourceError(refusal(code));
+    if (code !== 'NONE') throw new MirrorSourceError(refusal(code));
     const offer = await this.#offer(link, rules);
     const current = (): Plan => plan(image(), acls, link, offer, this.#followed(link));
     const { changes, warnings } = current();
@@ -146,7 +150,7 @@ interface Plan {
    * that take rights away precede those that grant rights, so a partly applied list never allows
    * more than the whole list.
    */
-  readonly changes: AccessRule[];
+  readonly changes: AclMetadataRecord[];
   readonly warnings: string[];
   /** The source's ACLs that have nothing to do with the mirror, and that this cluster lacks. */
   readonly unselected: Acl[];
@@ -161,7 +165,7 @@ function plan(
 ): Plan {
   if (followed.length === 0) return { changes: [], warnings: [], unselected: [] };
   const promoted = new Set(
-    topicsOfMirror(image, link.name).flatMap((one) => (followsSource(one) ? [] : one.name)),
+    topicsOfMirror(image, link.name).flatMap((one) => (isTopicStillMirrored(one) ? [] : one.name)),
   );
   const own = new Set(unmirroredTopics(image, link.name));
   // Topics whose ACLs do not follow the source's, because this mirror no longer copies them or
@@ -169,7 +173,7 @@ function plan(
   const settled = new Set([...own, ...promoted]);
   const following = new Set(followed.filter((name) => !settled.has(name)));
   const mirrored = new Set([...following, ...promoted]);
-  const copied = aclsCopiedBy(image, link);
+  const copied = aclsCopiedByMirror(image, link);
   const isLeftAlone = (rule: Acl): boolean =>
     covers(rule, image.acls.has(aclKey(rule)) ? settled : promoted) && !covers(rule, following);
   const moved = granteesOf([
@@ -188,7 +192,7 @@ function plan(
   const isSelected = (rule: Acl): boolean => {
     if (rule.type === 'subject') return true;
     if (rule.type !== 'group' && rule.type !== 'transactionalId') return covers(rule, mirrored);
-    if (rule.type === 'group' && !isPattern(rule)) return link.selectsGroup(rule.name);
+    if (rule.type === 'group' && !isWildcardOrPrefixAcl(rule)) return link.selectsGroup(rule.name);
     return (
       rule.deny || rule.principal === 'User:*' || users.has('User:*') || users.has(rule.principal)
     );
@@ -199,7 +203,7 @@ function plan(
   const isTooWide = (rule: Acl): boolean =>
     (covers(rule, own) || covers(rule, promoted)) && !image.acls.has(aclKey(rule));
   const grants = rules.filter(
-    (rule) => !rule.deny && isPattern(rule) && isSelected(rule) && !isTooWide(rule),
+    (rule) => !rule.deny && isWildcardOrPrefixAcl(rule) && isSelected(rule) && !isTooWide(rule),
   );
   const narrowed: Acl[] = [];
   const selected = rules.flatMap((rule) => {
@@ -233,7 +237,7 @@ function plan(
   // cluster. Find the ACLs that the other cluster lacks: they may have been revoked there.
   const rejoined = new Set(
     topicsOfMirror(image, link.name).flatMap((one) =>
-      followsSource(one) && one.cut ? one.name : [],
+      isTopicStillMirrored(one) && one.cut ? one.name : [],
     ),
   );
   const theirs = new Set(rules.map(aclKey));
@@ -251,23 +255,23 @@ function plan(
         'these ACLs are not copied, because their user was deleted here; if the name means the same user again, grant them here',
         absent.filter(isOfDeleted),
       ),
-      ...formatFinding(
+      ...formatMessageWithNames(
         "these ACLs would cover this cluster's own topics, so they are copied for each mirrored topic instead",
         narrowed.map(formatAcl),
       ),
-      ...formatFinding(
+      ...formatMessageWithNames(
         "these ACLs of the source also cover this cluster's own topics",
         wanted.filter((rule) => covers(rule, own)).map(formatAcl),
       ),
-      ...formatFinding(
+      ...formatMessageWithNames(
         'these ACLs no longer follow the source, and stay here because their topics are promoted',
         revoked.filter(isFrozen).map(formatAcl),
       ),
-      ...formatFinding(
+      ...formatMessageWithNames(
         'these ACLs of the source are not copied, because their topics are promoted',
         missing.filter(isFrozen).map(formatAcl),
       ),
-      ...formatFinding(
+      ...formatMessageWithNames(
         'the source lacks these ACLs of rejoined topics; if it has revoked them, remove them here too',
         outdated.map(formatAcl),
       ),
@@ -276,11 +280,11 @@ function plan(
 }
 
 const overlap = (a: Acl, b: Acl): boolean =>
-  a.type === b.type && (coversName(a, b.name) || coversName(b, a.name));
+  a.type === b.type && (aclCoversResourceName(a, b.name) || aclCoversResourceName(b, a.name));
 const granteesOf = (rules: readonly Acl[]): Set<string> =>
   new Set(rules.flatMap(({ deny, principal }) => (deny ? [] : principal)));
 const topicsOf = (rule: Acl, topics: ReadonlySet<string>): string[] =>
-  rule.type === 'topic' ? [...topics].filter((name) => coversName(rule, name)) : [];
+  rule.type === 'topic' ? [...topics].filter((name) => aclCoversResourceName(rule, name)) : [];
 const perTopic = (rule: Acl, topics: ReadonlySet<string>): Acl[] =>
   topicsOf(rule, topics).map((name) => ({ ...rule, name, prefixed: false }));
 const refusal = (code: string): string =>
@@ -297,16 +301,18 @@ export async function readSourceAcls({
   source,
 }: MirrorLink): Promise<{ rules: Acl[]; code: string }> {
   const { errorCode, resources } = await source.call('any', DescribeAclsApi, () => ({
-    resourceTypeFilter: ANY,
-    patternTypeFilter: ANY,
-    operation: ANY,
-    permissionType: ANY,
+    resourceTypeFilter: KAFKA_ACL_ANY_CODE,
+    patternTypeFilter: KAFKA_ACL_ANY_CODE,
+    operation: KAFKA_ACL_ANY_CODE,
+    permissionType: KAFKA_ACL_ANY_CODE,
     resourceNameFilter: null,
     principalFilter: null,
     hostFilter: null,
   }));
   const rules = resources.flatMap(({ acls, patternType, ...resource }) =>
-    acls.map((acl) => aclOf({ ...acl, ...resource, resourcePatternType: patternType })),
+    acls.map((acl) =>
+      aclFromKafkaBinding({ ...acl, ...resource, resourcePatternType: patternType }),
+    ),
   );
   return { rules, code: errorCodeOf(errorCode) };
 }
@@ -327,7 +333,7 @@ async function usersAndQuotas(
     try {
       const answer = await call;
       if (answer.errorCode === 0) return answer;
-      throw new SourceError(errorCodeOf(answer.errorCode));
+      throw new MirrorSourceError(errorCodeOf(answer.errorCode));
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       warnings.push(`${what} are not copied, and the source does not list them (${error.message})`);
@@ -351,11 +357,11 @@ async function usersAndQuotas(
   );
   return [
     ...warnings,
-    ...formatFinding(
+    ...formatMessageWithNames(
       'these users need a new password here',
       users?.results.flatMap(({ user }) => (here.has(user) ? [] : user)) ?? [],
       USERS_SHOWN_MAX,
     ),
-    ...formatFinding('these quotas are not copied', entities ?? []),
+    ...formatMessageWithNames('these quotas are not copied', entities ?? []),
   ];
 }

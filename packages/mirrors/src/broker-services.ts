@@ -8,12 +8,15 @@ import type { Method, Principal } from '@relevo/base/ports';
 import type { Acl, Actor } from '@relevo/base/rights';
 import type { CreateTopic } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
-import type { AccessRule } from '@relevo/controller/parts/security';
-import type { SchemaChange, SubjectCopy } from '@relevo/controller/schemas/schema-commands';
-import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
+import type {
+  MirrorCheckpointProposal,
+  MirrorChange,
+} from '@relevo/controller/mirrors/mirror-changes';
+import type { AclMetadataRecord } from '@relevo/controller/parts/security';
+import type { SchemaChange, MirroredSubjectCopy } from '@relevo/controller/schemas/schema-commands';
+import type { MirrorStateChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { RemoteVersion } from '@relevo/schema/remote-registry';
+import type { RemoteSchemaVersion } from '@relevo/schema/remote-registry';
 
 /**
  * The identity of the client that requests an operation. Pass the object on unchanged, because the
@@ -31,7 +34,7 @@ export interface Caller {
 export type MirrorCallerFactory = (actor: Actor) => Caller;
 
 /** The broker's authorization and audit log. */
-export interface Access {
+export interface MirrorAccessControl {
   /** Throws an ApiError if the caller lacks the rights for the operation. */
   readonly check: (
     caller: Caller,
@@ -58,7 +61,7 @@ export interface MetadataFreshness {
   readonly untilCurrent: () => Promise<void>;
 }
 
-export interface ImageWaits {
+export interface ClusterImageWaiter {
   /** Resolves when this broker's image meets the condition, and also when the wait times out. */
   readonly untilImage: (
     reached: (image: ClusterImage) => boolean,
@@ -74,7 +77,7 @@ export interface MirrorControllerCalls {
    * Proposes checkpoints (the stored copy progress) of mirrored partitions. Returns an index of the
    * metadata log; the metadata at that index shows which ones the controller has accepted.
    */
-  readonly commitCheckpoints: (proposals: readonly CheckpointProposal[]) => Promise<number>;
+  readonly commitCheckpoints: (proposals: readonly MirrorCheckpointProposal[]) => Promise<number>;
   readonly alterSchemas: (change: SchemaChange) => Promise<{ readonly isStale: boolean }>;
   readonly createTopic: (topic: Omit<CreateTopic, 'kind' | 'seed'>) => Promise<unknown>;
 }
@@ -94,9 +97,9 @@ export interface BrokerCalls {
 export interface LocalAcls {
   readonly isEnforced: () => boolean;
   /** Makes the metadata record for an ACL that a mirror has copied. Throws an ApiError if the ACL is invalid. */
-  readonly recordOf: (acl: Acl, mirror: string) => AccessRule;
+  readonly recordOf: (acl: Acl, mirror: string) => AclMetadataRecord;
   /** Commits the ACL records that `decide` returns. It may call `decide` more than once. */
-  readonly alter: (caller: Caller, decide: () => readonly AccessRule[]) => Promise<void>;
+  readonly alter: (caller: Caller, decide: () => readonly AclMetadataRecord[]) => Promise<void>;
 }
 
 /** The parser of this cluster's schema registry. */
@@ -106,7 +109,10 @@ export interface SchemaParser {
   /** Throws an ApiError if a subject cannot have this name here. */
   readonly checkSubject: (subject: string) => void;
   /** Returns a source's schema as this cluster would store it. Throws an ApiError if it is invalid. */
-  readonly parse: (image: ClusterImage, remote: RemoteVersion) => SubjectCopy['schema'];
+  readonly parse: (
+    image: ClusterImage,
+    remote: RemoteSchemaVersion,
+  ) => MirroredSubjectCopy['schema'];
 }
 
 export interface LocatedCoordinator {
@@ -189,5 +195,7 @@ export interface LeaderCalls {
 
 /** Calls that store and load chunks of a source cluster's group, queue and MQTT session state. */
 export type StateChunkStore = {
-  readonly [Kind in keyof ChunkCalls]: (request: ChunkCalls[Kind][0]) => Promise<Uint8Array>;
+  readonly [Kind in keyof MirrorStateChunkCalls]: (
+    request: MirrorStateChunkCalls[Kind][0],
+  ) => Promise<Uint8Array>;
 };

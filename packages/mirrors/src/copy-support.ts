@@ -16,8 +16,11 @@ export function abridgedList(texts: readonly string[], max: number = SHOWN_MAX):
 }
 
 /** Formats one message as "text: name, name, …". Returns an empty list if there are no names. */
-export const formatFinding = (text: string, names: readonly string[], max?: number): string[] =>
-  names.length === 0 ? [] : [`${text}: ${abridgedList(names, max).join(', ')}`];
+export const formatMessageWithNames = (
+  text: string,
+  names: readonly string[],
+  max?: number,
+): string[] => (names.length === 0 ? [] : [`${text}: ${abridgedList(names, max).join(', ')}`]);
 
 export const chunksOf = <Item>(items: readonly Item[], size: number): Item[][] =>
   Array.from({ length: Math.ceil(items.length / size) }, (_, at) =>
@@ -40,7 +43,7 @@ export function groupBy<Key, Item>(
  * Runs `work` on all items concurrently. If it throws an ApiError for an item, the message is added
  * to `failures`, and the remaining items continue.
  */
-export async function tryEach<Item>(
+export async function runAllCollectingApiErrors<Item>(
   items: Iterable<Item>,
   failures: string[],
   work: (item: Item) => Promise<unknown>,

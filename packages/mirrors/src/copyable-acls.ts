@@ -5,9 +5,9 @@
 import { aclKey } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
-import { parseRight } from '@relevo/controller/parts/security';
-import type { AccessRule } from '@relevo/controller/parts/security';
-import { formatFinding } from './copy-support.ts';
+import { parseAclPermission } from '@relevo/controller/parts/security';
+import type { AclMetadataRecord } from '@relevo/controller/parts/security';
+import { formatMessageWithNames } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { sendRelevoRequest } from './moments/ask-source.ts';
 
@@ -34,7 +34,7 @@ export async function copyableAcls(
  */
 async function furtherRules(image: () => ClusterImage, link: MirrorLink): Promise<CopyableAcls> {
   const answer = await sendRelevoRequest(link.source, { wantsRules: true });
-  const copied = aclsCopiedBy(image(), link).filter(({ type }) => type === 'subject');
+  const copied = aclsCopiedByMirror(image(), link).filter(({ type }) => type === 'subject');
   if (answer?.hasRules !== true) {
     const warning =
       'the source does not list rules for subjects and MQTT names, so any that it has are not copied';
@@ -43,7 +43,9 @@ async function furtherRules(image: () => ClusterImage, link: MirrorLink): Promis
     return { rules: copied, warnings: answer || link.registry ? [warning] : [] };
   }
   const ofType = (type: Acl['type']): Acl[] =>
-    answer.rules.flatMap((rule) => (rule.type === type ? { ...rule, ...parseRight(rule) } : []));
+    answer.rules.flatMap((rule) =>
+      rule.type === type ? { ...rule, ...parseAclPermission(rule) } : [],
+    );
   const isAbsent = (rule: Acl): boolean => !image().acls.has(aclKey(rule));
   const { rules, warnings } = link.registry
     ? { rules: ofType('subject'), warnings: [] }
@@ -61,10 +63,12 @@ async function furtherRules(image: () => ClusterImage, link: MirrorLink): Promis
   return { rules, warnings: [...warnings, ...ofMqtt] };
 }
 
-export const aclsCopiedBy = ({ acls }: ClusterImage, { name }: MirrorLink): AccessRule[] =>
-  [...acls.values()].filter(({ mirror }) => mirror === name);
-export const isPattern = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
+export const aclsCopiedByMirror = (
+  { acls }: ClusterImage,
+  { name }: MirrorLink,
+): AclMetadataRecord[] => [...acls.values()].filter(({ mirror }) => mirror === name);
+export const isWildcardOrPrefixAcl = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
 export const formatAcl = ({ principal, deny, action, type, name, prefixed }: Acl): string =>
   `${principal} may ${deny ? 'not ' : ''}${action} ${type} ${name}${prefixed ? '*' : ''}`;
 export const formatAclFinding = (text: string, rules: readonly Acl[]): string[] =>
-  formatFinding(text, rules.map(formatAcl), RULES_SHOWN_MAX);
+  formatMessageWithNames(text, rules.map(formatAcl), RULES_SHOWN_MAX);

@@ -8,26 +8,40 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
-import { hasTimelines } from '@relevo/controller/cluster/features';
-import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
+import {
+  checkpointOf,
+  isTopicStillMirrored,
+  topicsOfMirror,
+} from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import type { Entry } from '@relevo/coordination/carried/entries';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { actionNumber } from '@relevo/kafka-protocol/acl-bindings';
+import { kafkaAclOperationCode } from '@relevo/kafka-protocol/acl-bindings';
 import { DescribeClusterApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeClusterRequest } from '@relevo/kafka-protocol/gen/describe-cluster-request';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { LocalGroups, LocatedCoordinator } from './broker-services.ts';
-import { abridgedList, chunksOf, formatFinding, groupBy, tryEach } from './copy-support.ts';
+import {
+  abridgedList,
+  chunksOf,
+  formatMessageWithNames,
+  groupBy,
+  runAllCollectingApiErrors,
+} from './copy-support.ts';
 import { isLiteralName, unmatchedPatterns } from './mirror-link.ts';
 import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
-import { deniedGroups, fetchOffsets, listGroups } from './source-groups.ts';
+import { deniedSourceGroups, fetchSourceGroupOffsets, listSourceGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
-import { SourceError, UnsupportedApiError } from './source/source.ts';
-import { importStateRoute } from './state/adoptions.ts';
+import { MirrorSourceError, UnsupportedApiError } from './source/source.ts';
+import { importMirroredStateRoute } from './state/adoptions.ts';
 import { findStateLossWarnings } from './state/gaps.ts';
-import { offsetEntries, readShareGroupOffsets, sourceTopicKey } from './state/inexact-state.ts';
+import {
+  groupOffsetStateEntries,
+  readShareGroupOffsets,
+  sourceTopicKey,
+} from './state/inexact-state.ts';
 import { OffsetDeletionDetector } from './state/offset-deletion-detector.ts';
 import { StateImport } from './state/state-import.ts';
 import type { StateImportDeps } from './state/state-import.ts';
@@ -73,7 +87,7 @@ export class GroupOffsetSync {
   routes(): Route[] {
     const { groups, freshness } = this.#deps;
     return [
-      importStateRoute(this.#deps),
+      importMirroredStateRoute(this.#deps),
       route(methods.beginOffsetRound, async ({ partitions, ...round }) => {
         await Promise.all(partitions.map((partition) => groups.beginOffsetRound(partition, round)));
         return { name: round.mirror };
@@ -85,7 +99,12 @@ export class GroupOffsetSync {
         const [warnings, failures]: [string[], string[]] = [[], []];
         const write = async (copy: OffsetCopy): Promise<number> =>
           warnings.push(...(await groups.copyOffsets({ ...round, ...copy })));
-        await tryEach(copies, failures, write, ({ group }) => `group "${group}": `);
+        await runAllCollectingApiErrors(
+          copies,
+          failures,
+          write,
+          ({ group }) => `group "${group}": `,
+        );
         return { warnings, failures };
       }),
     ];
@@ -97,8 +116,13 @@ export class GroupOffsetSync {
    */
   async read(link: MirrorLink, topics: ReadonlySet<string>): Promise<SourceGroup[]> {
     const failures: string[] = [];
-    const found = await fetchOffsets(link, await listGroups(link, failures), failures, topics);
-    if (failures.length > 0) throw new SourceError(abridgedList(failures).join('; '));
+    const found = await fetchSourceGroupOffsets(
+      link,
+      await listSourceGroups(link, failures),
+      failures,
+      topics,
+    );
+    if (failures.length > 0) throw new MirrorSourceError(abridgedList(failures).join('; '));
     return found;
   }
 
@@ -110,8 +134,8 @@ export class GroupOffsetSync {
 
   async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
     const failures: string[] = [];
-    const listed = await listGroups(link, failures);
-    const found = await fetchOffsets(link, listed, failures, topics);
+    const listed = await listSourceGroups(link, failures);
+    const found = await fetchSourceGroupOffsets(link, listed, failures, topics);
     // Only a new mirror warns about groups that already exist in this cluster. An existing mirror
     // has created such groups itself.
     const isNew = !this.#deps.image().mirrors.has(link.name);
@@ -120,18 +144,18 @@ export class GroupOffsetSync {
     );
     const names = listed.map(({ group }) => group);
     const warnings = [
-      ...formatFinding(
+      ...formatMessageWithNames(
         'no group of the source matches these patterns',
         unmatchedPatterns(link.options.groups, names),
       ),
-      ...(hasTimelines(this.#deps.image())
+      ...(supportsTopicTimelines(this.#deps.image())
         ? await findStateLossWarnings(link, listed, topics).catch(asWarning)
-        : formatFinding(
+        : formatMessageWithNames(
             'the state of share groups (queues) is not copied',
             listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
           )),
       ...(await this.#import.compareSettings(link, topics).catch(asWarning)),
-      ...formatFinding(
+      ...formatMessageWithNames(
         'these groups also exist here; keep their members here stopped, or they get no offsets from the source',
         found.flatMap(({ group }) => (here.has(group) ? group : [])),
       ),
@@ -154,7 +178,7 @@ export class GroupOffsetSync {
         if (error instanceof UnsupportedApiError) return { clusterAuthorizedOperations: 0 };
         throw error;
       });
-    if ((rights & (1 << actionNumber('describe'))) === 0) {
+    if ((rights & (1 << kafkaAclOperationCode('describe'))) === 0) {
       warnings.push(
         `the mirror's user may not describe the source cluster, so groups that it may not describe are left out unnoticed; it sees ${listed.length}`,
       );
@@ -174,16 +198,16 @@ export class GroupOffsetSync {
    */
   async copy(link: MirrorLink, topics: readonly MirroredTopic[]): Promise<string[]> {
     const { groups, brokerCalls, random } = this.#deps;
-    const followed = topics.filter(followsSource);
+    const followed = topics.filter(isTopicStillMirrored);
     if (followed.length === 0) return [];
     const [warnings, failures]: [string[], string[]] = [[], []];
     const round = { mirror: link.name, round: uuidFromBytes(random.bytes(16)) };
-    const listed = await listGroups(link, failures, this.knownGroups(link));
+    const listed = await listSourceGroups(link, failures, this.knownGroups(link));
     const places = new Map<string, LocatedCoordinator>();
-    await tryEach(listed, failures, async ({ group }) =>
+    await runAllCollectingApiErrors(listed, failures, async ({ group }) =>
       places.set(group, await groups.locate(group)),
     );
-    await tryEach(
+    await runAllCollectingApiErrors(
       groupBy(places.values(), ({ brokerId }) => brokerId),
       failures,
       ([broker, led]) => {
@@ -199,11 +223,11 @@ export class GroupOffsetSync {
 
     const final = namesOf(followed.filter(({ phase }) => phase === 'promoting'));
     const fromMs = this.#deps.clock.wallMs();
-    const found = await fetchOffsets(link, listed, failures, namesOf(followed), final);
+    const found = await fetchSourceGroupOffsets(link, listed, failures, namesOf(followed), final);
     const isComplete = failures.length === 0;
     const deleted = isComplete ? await this.#deleted(link, followed, found, fromMs) : [];
     const all = await this.#toLocalCommits(link, followed, [...found, ...deleted], failures);
-    await tryEach(
+    await runAllCollectingApiErrors(
       groupBy(all, ({ group }) => places.get(group)?.brokerId),
       failures,
       async ([broker, waiting]) => {
@@ -225,7 +249,7 @@ export class GroupOffsetSync {
       },
     );
     if (failures.length > 0)
-      throw new SourceError(
+      throw new MirrorSourceError(
         `not all group offsets were copied: ${abridgedList(failures).join('; ')}`,
       );
     if (final.size === 0) {
@@ -264,7 +288,7 @@ export class GroupOffsetSync {
       entriesOf(found, followed),
       read,
     );
-    return groupBy(hasTimelines(image()) ? deleted : [], ({ group }) => group).map(
+    return groupBy(supportsTopicTimelines(image()) ? deleted : [], ({ group }) => group).map(
       ([group, all]) => ({
         group,
         hasMembers: false,
@@ -296,22 +320,26 @@ export class GroupOffsetSync {
     const { topics } = await link.source.metadata([...used]);
     const ids = new Map(followed.map(({ name, topicId }) => [name, topicId]));
     const ends = new Map<string, number>();
-    await tryEach(followed, failures, async ({ name, topicId, sourceTopicId, phase }) => {
-      if (!used.has(name)) return;
-      if (topics.get(name)?.id !== sourceTopicId) {
-        if (phase === 'promoting')
-          failures.push(`the source does not show topic "${name}" with its old id`);
-        return;
-      }
-      await tryEach(
-        image().topicsById.get(topicId)?.partitions.keys() ?? [],
-        failures,
-        async (partition) => {
-          if (checkpointOf(image(), topicId, partition).stopReason === '')
-            ends.set(partitionName(name, partition), await logs.find(name, partition, 'latest'));
-        },
-      );
-    });
+    await runAllCollectingApiErrors(
+      followed,
+      failures,
+      async ({ name, topicId, sourceTopicId, phase }) => {
+        if (!used.has(name)) return;
+        if (topics.get(name)?.id !== sourceTopicId) {
+          if (phase === 'promoting')
+            failures.push(`the source does not show topic "${name}" with its old id`);
+          return;
+        }
+        await runAllCollectingApiErrors(
+          image().topicsById.get(topicId)?.partitions.keys() ?? [],
+          failures,
+          async (partition) => {
+            if (checkpointOf(image(), topicId, partition).stopReason === '')
+              ends.set(partitionName(name, partition), await logs.find(name, partition, 'latest'));
+          },
+        );
+      },
+    );
     return found.flatMap(({ group, offsets: all }) => {
       const capped = all.flatMap((one) => {
         const end = ends.get(partitionName(one.topic, one.partition));
@@ -330,9 +358,12 @@ export class GroupOffsetSync {
  */
 async function missingRights(link: MirrorLink, seen: number): Promise<string[]> {
   const names = [...link.options.groups.filter(isLiteralName), ...(seen === 0 ? [ANY_GROUP] : [])];
-  const denied = await deniedGroups(link, names.filter(link.selectsGroup));
+  const denied = await deniedSourceGroups(link, names.filter(link.selectsGroup));
   if (!denied.includes(ANY_GROUP))
-    return formatFinding("the mirror's user may not describe these groups at the source", denied);
+    return formatMessageWithNames(
+      "the mirror's user may not describe these groups at the source",
+      denied,
+    );
   return [
     "the mirror's user may describe no group of the source, so no offsets would follow: give it that right, name the groups with --groups, or use --exclude-groups '*'",
   ];
@@ -344,9 +375,9 @@ const namesOf = (topics: readonly MirroredTopic[]): Set<string> =>
 function entriesOf(
   groups: readonly SourceGroup[],
   topics: readonly MirroredTopic[],
-): Entry<'offset'>[] {
+): MirroredStateEntry<'offset'>[] {
   const ids = new Map(topics.map(({ name, sourceTopicId }) => [name, sourceTopicId]));
-  return offsetEntries(groups, (name) => sourceTopicKey(name, ids.get(name)));
+  return groupOffsetStateEntries(groups, (name) => sourceTopicKey(name, ids.get(name)));
 }
 
 function asWarning(error: unknown): string[] {

@@ -4,12 +4,12 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { STRANDED_PREFIX } from '@relevo/domain/stranded-topics';
+import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   checkpointOf,
-  followsSource,
-  readOnlyTopic,
+  isTopicStillMirrored,
+  unpromotedMirrorTopic,
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
@@ -18,12 +18,12 @@ import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsetSync, SourceGroup } from './group-offset-sync.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { describeAtSource } from './moments/ask-source.ts';
-import { fetchSourceOffsets, selectedTopics } from './source-topics.ts';
+import { describeMirrorSourceTopics } from './moments/ask-source.ts';
+import { fetchSourceOffsets, topicsSelectedByMirror } from './source-topics.ts';
 import type { SourceMetadata } from './source/source.ts';
 
 /** A mirror, its connection to the source cluster, and a snapshot of that cluster's metadata. */
-export interface SourceView {
+export interface MirrorSourceSnapshot {
   readonly link: MirrorLink;
   readonly mirror: MirrorEntry;
   readonly metadata: SourceMetadata;
@@ -53,7 +53,7 @@ export async function checkNoReverseMirrors(
   const promoted = entries.filter(({ phase }) => phase === 'promoted');
   if (promoted.length === 0) return;
   // Ignore an unreachable source here. The caller contacts it next, and will report the error.
-  const described = await describeAtSource(link.source, promoted).catch(() => undefined);
+  const described = await describeMirrorSourceTopics(link.source, promoted).catch(() => undefined);
   const { name } = promoted.find((one) => isFollower(image, described?.get(one.name))) ?? {};
   if (name === undefined) return;
   throw new ApiError(
@@ -64,7 +64,7 @@ export async function checkNoReverseMirrors(
 
 function isFollower(image: ClusterImage, topic: DescribedTopic | undefined): boolean {
   const [own, theirs] = [topic && image.topicsByName.get(topic.name), topic?.timeline];
-  if (!own || !theirs || readOnlyTopic(image, own.id)) return false;
+  if (!own || !theirs || unpromotedMirrorTopic(image, own.id)) return false;
   return [theirs, ...theirs.ancestors].some(({ id }) => id === timelineOf(own).id);
 }
 
@@ -74,7 +74,7 @@ function isFollower(image: ClusterImage, topic: DescribedTopic | undefined): boo
  */
 export async function countUnmirroredOffsets(
   image: ClusterImage,
-  { link, mirror, metadata }: SourceView,
+  { link, mirror, metadata }: MirrorSourceSnapshot,
 ): Promise<TopicOffsetCount[]> {
   const entries = entriesOf(image, mirror);
   const missing = [...metadata.topics.values()].flatMap((topic) => {
@@ -84,7 +84,8 @@ export async function countUnmirroredOffsets(
       return isNew && !topic.isInternal && !mirror.isClosed ? topic : [];
     }
     const copy = image.topicsById.get(entry.topicId);
-    if (copy === undefined || !followsSource(entry) || entry.sourceTopicId !== topic.id) return [];
+    if (copy === undefined || !isTopicStillMirrored(entry) || entry.sourceTopicId !== topic.id)
+      return [];
     return { ...topic, partitions: topic.partitions.slice(copy.partitions.length) };
   });
   const starts = await fetchSourceOffsets(link.source, missing, 'earliest');
@@ -99,13 +100,13 @@ export async function countUnmirroredOffsets(
  */
 export async function countStrandedOffsets(
   image: ClusterImage,
-  { link, mirror, metadata }: SourceView,
+  { link, mirror, metadata }: MirrorSourceSnapshot,
 ): Promise<TopicOffsetCount[]> {
   const entries = entriesOf(image, mirror);
-  const left = selectedTopics(link, metadata).filter(({ name }) =>
+  const left = topicsSelectedByMirror(link, metadata).filter(({ name }) =>
     entries.has(name)
       ? entries.get(name)?.phase === 'promoted'
-      : mirror.isClosed && !name.startsWith(STRANDED_PREFIX),
+      : mirror.isClosed && !name.startsWith(STRANDED_TOPIC_PREFIX),
   );
   return countsAbove(await fetchSourceOffsets(link.source, left, 'latest'), (topic, partition) => {
     const entry = entries.get(topic);
@@ -119,9 +120,9 @@ export async function countStrandedOffsets(
  * Describes the consumer groups that still read topics in the source cluster although the mirrored
  * copies here have been promoted (made writable).
  */
-export async function strandedGroups(
+export async function groupsStillReadingSource(
   image: ClusterImage,
-  { link, mirror, metadata }: SourceView,
+  { link, mirror, metadata }: MirrorSourceSnapshot,
   groupOffsets: GroupOffsetSync,
 ): Promise<Pick<MirrorProgress, 'strandedGroups' | 'lingeringGroups'>> {
   const promoted = entriesOf(image, mirror);

@@ -1,18 +1,23 @@
 /** Finds this cluster's own topics, subjects and groups. A mirror must not overwrite them or copy ACLs for them. */
 import { uuid } from '@relevo/base/ids';
-import { coversName } from '@relevo/base/rights';
+import { aclCoversResourceName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
-import { readOnlyTopic, topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { subjectInTopic, topicOfSubject } from '@relevo/controller/schemas/contexts';
-import { hasSubject, mirrorOf, settingsOf, subjectNames } from '@relevo/controller/schemas/lookups';
+import { unpromotedMirrorTopic, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { subjectInTopicContext, topicOfSubject } from '@relevo/controller/schemas/contexts';
+import {
+  hasSubject,
+  mirrorOfSubject,
+  subjectSettingsOf,
+  subjectNames,
+} from '@relevo/controller/schemas/lookups';
 import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
-import type { Entry } from '@relevo/coordination/carried/entries';
-import { STRANDED_PREFIX, originOfStrandedTopic } from '@relevo/domain/stranded-topics';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
+import { STRANDED_TOPIC_PREFIX, originOfStrandedTopic } from '@relevo/domain/stranded-topics';
 import type { LocalGroups } from './broker-services.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { isPattern } from './copyable-acls.ts';
+import { isWildcardOrPrefixAcl } from './copyable-acls.ts';
 import type { LocalCoordinators } from './state/adoptions.ts';
 
 /** Share group settings that queue workers set by themselves. They do not mean that a user configured the group. */
@@ -47,14 +52,17 @@ function isSaved(image: ClusterImage, mirror: string, topic = ''): boolean {
 export const unmirroredSubjects = (image: ClusterImage, mirror: string): string[] => [
   ...subjectNames(image).filter(
     (subject) =>
-      mirrorOf(image, subject) !== mirror &&
+      mirrorOfSubject(image, subject) !== mirror &&
       !isSaved(image, mirror, topicOfSubject(image, subject)),
   ),
   ...unmirroredTopics(image, mirror).flatMap((topic) => subjectsOfTopic(image, topic)),
 ];
 
 export const subjectsOfTopic = (image: ClusterImage, topic: string): string[] =>
-  [`${topic}-key`, `${topic}-value`].flatMap((one) => [one, subjectInTopic(image, topic, one)]);
+  [`${topic}-key`, `${topic}-value`].flatMap((one) => [
+    one,
+    subjectInTopicContext(image, topic, one),
+  ]);
 
 /** What belongs to the teams with which a mirror shares this cluster. A standby of a whole cluster has no such teams. */
 export interface OtherTeamsResources {
@@ -82,16 +90,20 @@ export async function otherTeamsResources(
   // A site that rejoins registered the source's subjects itself, when it was the active site.
   let hasRejoined = false;
   for (const { id, name, internal } of image.topicsByName.values()) {
-    const copy = readOnlyTopic(image, id);
+    const copy = unpromotedMirrorTopic(image, id);
     if (copy?.mirror === mirror) hasRejoined ||= copy.cut?.timeline !== undefined;
     else hasRejoined ||= mirrored.has(name);
     if (mirrored.has(name) || image.mirroredTopics.get(id)?.mirror === mirror) mirrored.add(name);
-    else if (!internal && !name.startsWith(STRANDED_PREFIX) && sourceOf(copy?.mirror) !== sourceId)
+    else if (
+      !internal &&
+      !name.startsWith(STRANDED_TOPIC_PREFIX) &&
+      sourceOf(copy?.mirror) !== sourceId
+    )
       topics.add(name);
   }
   const allowing = topics.size === 0 ? [] : [...image.acls.values()].filter(({ deny }) => !deny);
   const usersOf = (names: ReadonlySet<string>): Set<string> =>
-    new Set(allowing.flatMap((rule) => (coversTopic(rule, names) ? rule.principal : [])));
+    new Set(allowing.flatMap((rule) => (aclCoversAnyTopic(rule, names) ? rule.principal : [])));
   const [theirUsers, ourUsers] = [usersOf(topics), usersOf(mirrored)];
   const grants = allowing
     .filter(({ principal }) => theirUsers.has(principal) && !ourUsers.has(principal))
@@ -99,18 +111,21 @@ export async function otherTeamsResources(
     .filter(({ name }) => name !== '*');
   const writes = grants.filter(({ type }) => type === 'subject');
   const ownsSubject = (subject: string): boolean => {
-    const [copier, topic = ''] = [mirrorOf(image, subject), topicOfSubject(image, subject)];
+    const [copier, topic = ''] = [mirrorOfSubject(image, subject), topicOfSubject(image, subject)];
     if (topics.size === 0 || !hasSubject(image, subject) || copier === mirror) return false;
-    if (mirrored.has(topic) || settingsOf(image, subject).mode === 'IMPORT') return false;
-    if (topics.has(topic) || writes.some((rule) => coversName(rule, subject))) return true;
+    if (mirrored.has(topic) || subjectSettingsOf(image, subject).mode === 'IMPORT') return false;
+    if (topics.has(topic) || writes.some((rule) => aclCoversResourceName(rule, subject)))
+      return true;
     return copier === '' && !hasRejoined;
   };
   return { mirrored, topics, grants, ownsSubject };
 }
 
-export const coversTopic = (rule: Acl, topics: ReadonlySet<string>): boolean =>
+export const aclCoversAnyTopic = (rule: Acl, topics: ReadonlySet<string>): boolean =>
   rule.type === 'topic' &&
-  (isPattern(rule) ? [...topics].some((name) => coversName(rule, name)) : topics.has(rule.name));
+  (isWildcardOrPrefixAcl(rule)
+    ? [...topics].some((name) => aclCoversResourceName(rule, name))
+    : topics.has(rule.name));
 
 /** The names of the topics that a group or queue reads in this cluster. */
 export async function topicsOfGroup(
@@ -128,14 +143,14 @@ export async function topicsOfGroup(
  * settings here. The second reason does not apply if it reads a once writable topic that is now a
  * mirror.
  */
-export async function keepsLocalSettings(
+export async function shareGroupKeepsLocalSettings(
   deps: LocalResourcesDeps,
   mirror: string,
-  { group, settings }: Entry<'settings'>,
+  { group, settings }: MirroredStateEntry<'settings'>,
 ): Promise<boolean> {
   const read = await topicsOfQueue(deps, group);
   const image = deps.image();
-  if (read.some(({ id }) => !readOnlyTopic(image, id))) return true;
+  if (read.some(({ id }) => !unpromotedMirrorTopic(image, id))) return true;
   const copies = new Set(topicsOfMirror(image, mirror).map(({ topicId }) => topicId));
   // Whether the group reads a once writable topic that is now a mirror. The topic's history lists
   // that change as a restore.

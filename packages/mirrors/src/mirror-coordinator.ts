@@ -7,47 +7,54 @@
 import { uuidFromBytes, ZERO_UUID } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import {
-  CONTEXTS_LEVEL,
+  SCHEMA_CONTEXTS_FEATURE_LEVEL,
   METADATA_VERSION,
-  hasTimelines,
-  levelOf,
+  supportsTopicTimelines,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { MirrorChange, TopicTransition } from '@relevo/controller/mirrors/mirror-changes';
+import type {
+  MirrorChange,
+  MirroredTopicTransition,
+} from '@relevo/controller/mirrors/mirror-changes';
 import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
-import { FOLLOWED_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
-import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { MIRROR_COPIED_TOPIC_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
+import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
-import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import { RETAINED_TOPIC, MQTT_SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import { isTransientProblem, problemTextOf } from '@relevo/domain/transient-errors';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
-import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
-import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
+import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
+import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { AclSync } from './acl-sync.ts';
-import { abridgedList, formatFinding } from './copy-support.ts';
+import { abridgedList, formatMessageWithNames } from './copy-support.ts';
 import type { GroupOffsetSync } from './group-offset-sync.ts';
 import { OPERATOR_NOTES_MAX, TopicTruncator } from './handover/topic-truncator.ts';
 import type { TopicTruncatorDeps } from './handover/topic-truncator.ts';
 import {
-  strandedGroups,
+  groupsStillReadingSource,
   countStrandedOffsets,
   countUnmirroredOffsets,
   withoutReverseMirrors,
 } from './leftovers.ts';
-import { haltReason } from './mirror-link.ts';
+import { mirroringHaltReason } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import type { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
-import { describeAtSource } from './moments/ask-source.ts';
+import { describeMirrorSourceTopics } from './moments/ask-source.ts';
 import { FailoverPointTracker } from './moments/failover-point-tracker.ts';
 import type { FailoverPointTrackerDeps } from './moments/failover-point-tracker.ts';
 import type { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
-import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from './source-topics.ts';
-import { SourceError } from './source/source.ts';
+import {
+  fetchSourceOffsets,
+  topicsSelectedByMirror,
+  unmirrorableTopicReason,
+} from './source-topics.ts';
+import { MirrorSourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
 import type { LocalCoordinators } from './state/adoptions.ts';
 import type { MirrorClusterProgress } from './status.ts';
@@ -58,7 +65,7 @@ import type { TopicContextsDeps } from './topic-contexts.ts';
  * These internal topics are first needed in a failover, and could not be created then if a broker
  * were down. So a standby site creates those that its source has.
  */
-const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, SESSIONS_TOPIC, RETAINED_TOPIC, SCHEDULES_TOPIC];
+const STANDBY_TOPICS = [TRANSACTIONS_TOPIC, MQTT_SESSIONS_TOPIC, RETAINED_TOPIC, SCHEDULES_TOPIC];
 const REFRESH_MS = 5_000;
 /** The sync interval after a transient error. It is short, so that the status soon stops showing the error. */
 const PASSING_REFRESH_MS = 1_000;
@@ -85,7 +92,7 @@ export type MirrorSyncOutcome = Pick<
   'problems' | 'warnings' | 'stranded' | 'strandedGroups' | 'lingeringGroups' | 'waiting'
 >;
 
-export const notAdopted = (topic: string): string =>
+export const topicNotAdoptedMessage = (topic: string): string =>
   `topic "${topic}" exists here already, and a mirror never adopts a topic: use --exclude, or delete it here if nobody needs its records`;
 
 export class MirrorCoordinator {
@@ -139,7 +146,9 @@ export class MirrorCoordinator {
    */
   get #isCopying(): boolean {
     const mirror = this.#deps.image().mirrors.get(this.#link.name);
-    return mirror?.isPaused === false && (!mirror.isClosed || this.#topics().some(followsSource));
+    return (
+      mirror?.isPaused === false && (!mirror.isClosed || this.#topics().some(isTopicStillMirrored))
+    );
   }
 
   /** Frees the in-memory copy of the source's group state, when this broker has nothing to coordinate. */
@@ -156,7 +165,7 @@ export class MirrorCoordinator {
     // Start these two tasks first and do not await them: the code below blocks if the source is
     // down.
     void this.#rewinder.run(mirror);
-    if (this.#topics().some(followsSource)) this.#keeper.run(mirror);
+    if (this.#topics().some(isTopicStillMirrored)) this.#keeper.run(mirror);
     else this.resign();
     if (this.#isRunning) return;
     this.#isRunning = true;
@@ -198,11 +207,13 @@ export class MirrorCoordinator {
       const entry = entries.get(name);
       if (entry === undefined) return !mirror.isClosed && error === 'NONE';
       return (
-        followsSource(entry) && entry.sourceTopicId === id && before.topicsById.has(entry.topicId)
+        isTopicStillMirrored(entry) &&
+        entry.sourceTopicId === id &&
+        before.topicsById.has(entry.topicId)
       );
     });
     const settings = await settingsForMirroredTopics(this.#deps, this.#link, followed);
-    const described = await describeAtSource(source, followed);
+    const described = await describeMirrorSourceTopics(source, followed);
     /**
      * Returns the source topic's timeline: an identifier that changes when a restore or failover
      * may have given its offsets other records. Undefined if the source is too old to have topic
@@ -211,7 +222,7 @@ export class MirrorCoordinator {
     const timelineAtSource = (name: string, id: string): Timeline | undefined => {
       if (described === undefined) return id === ZERO_UUID ? undefined : firstTimeline(id);
       const topic = described.get(name);
-      if (topic?.id !== id) throw new SourceError('it has just been deleted at the source');
+      if (topic?.id !== id) throw new MirrorSourceError('it has just been deleted at the source');
       return topic.timeline;
     };
     const problems: string[] = [];
@@ -222,14 +233,16 @@ export class MirrorCoordinator {
     } of followed) {
       const here = before.topicsByName.get(name);
       if (here !== undefined && !entries.has(name)) {
-        problems.push(notAdopted(name));
+        problems.push(topicNotAdoptedMessage(name));
         continue;
       }
       try {
         const config = new Map(settings(name).config);
-        if (levelOf(before.features, METADATA_VERSION) < CONTEXTS_LEVEL)
-          config.delete(CONTEXT_SETTING);
-        const isSame = [...FOLLOWED_SETTINGS, ...config.keys()].every(
+        if (
+          finalizedFeatureLevel(before.features, METADATA_VERSION) < SCHEMA_CONTEXTS_FEATURE_LEVEL
+        )
+          config.delete(SCHEMA_CONTEXT_SETTING);
+        const isSame = [...MIRROR_COPIED_TOPIC_SETTINGS, ...config.keys()].every(
           (one) => here?.config.get(one) === config.get(one),
         );
         const timeline = await this.#timelineFor(here, timelineAtSource(name, sourceTopicId));
@@ -262,7 +275,8 @@ export class MirrorCoordinator {
   ): Promise<Timeline | undefined> {
     if (copy === undefined) return theirs;
     const own = copy.history.timeline;
-    if (!own || !theirs || own.id === theirs.id || !forkBetween(own, theirs)) return undefined;
+    if (!own || !theirs || own.id === theirs.id || !timelineForkBetween(own, theirs))
+      return undefined;
     const { partitionAt } = await this.#deps.progress();
     return copy.partitions.every((_, number) => partitionAt(copy.id, number)?.isChecked)
       ? theirs
@@ -286,13 +300,13 @@ export class MirrorCoordinator {
     }
     const { metadata, frozen } = look;
     warnings.push(
-      ...formatFinding(
+      ...formatMessageWithNames(
         'these topics take no writes on either side, because a switch has frozen them; repeat it, or end it with --cancel',
         frozen,
       ),
     );
     if (this.#isCopying) {
-      const selected = selectedTopics(link, metadata);
+      const selected = topicsSelectedByMirror(link, metadata);
       problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
       warnings.push(...((await schemas.recent().catch(note)) ?? []));
       warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
@@ -306,9 +320,9 @@ export class MirrorCoordinator {
       // they would point to different records here.
       const topics = this.#topics().filter(
         (one) =>
-          followsSource(one) &&
-          unusableTopicReason(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
-          haltReason(image(), link, one) === undefined,
+          isTopicStillMirrored(one) &&
+          unmirrorableTopicReason(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
+          mirroringHaltReason(image(), link, one) === undefined,
       );
       warnings.push(...((await groupOffsets.copy(link, topics).catch(note)) ?? []));
     }
@@ -319,7 +333,7 @@ export class MirrorCoordinator {
       warnings,
       waiting: (await countUnmirroredOffsets(image(), view).catch(note)) ?? last.waiting,
       stranded: (await countStrandedOffsets(image(), view).catch(note)) ?? last.stranded,
-      ...(await strandedGroups(image(), view, groupOffsets).catch(note)),
+      ...(await groupsStillReadingSource(image(), view, groupOffsets).catch(note)),
     };
   }
 
@@ -330,7 +344,10 @@ export class MirrorCoordinator {
   }> {
     const { source } = this.#link;
     const all = await source.metadata();
-    const described = await describeAtSource(source, selectedTopics(this.#link, all));
+    const described = await describeMirrorSourceTopics(
+      source,
+      topicsSelectedByMirror(this.#link, all),
+    );
     const frozen = this.#topics().filter(
       ({ name, phase }) => phase === 'mirroring' && described?.get(name)?.isFrozen,
     );
@@ -364,14 +381,14 @@ export class MirrorCoordinator {
     await schemas.next();
     await aclCopy.copy(this.#link);
     await groupOffsets.copy(this.#link, topics);
-    const notes = hasTimelines(image())
+    const notes = supportsTopicTimelines(image())
       ? await stateImport.apply(this.#link, await this.#keeper.finalState(topics), topics)
       : [];
     const cut = { ...NO_TRUNCATION, isConsistent: true, timeMs: Math.floor(clock.wallMs()) };
     const drained = topics.map(({ topicId }, at) =>
       topicEnds({
         topicId,
-        cut: hasTimelines(image())
+        cut: supportsTopicTimelines(image())
           ? { ...cut, notes: at === 0 ? abridgedList(notes, OPERATOR_NOTES_MAX) : [] }
           : undefined,
       }),
@@ -403,12 +420,12 @@ export class MirrorCoordinator {
       );
       return true;
     };
-    if (await cancels((topic) => haltReason(this.#deps.image(), this.#link, topic)))
+    if (await cancels((topic) => mirroringHaltReason(this.#deps.image(), this.#link, topic)))
       return undefined;
     const { topics: found } = await source.metadata(topics.map(({ name }) => name));
     if (
       await cancels(({ name, sourceTopicId }) =>
-        unusableTopicReason(found.get(name), sourceTopicId),
+        unmirrorableTopicReason(found.get(name), sourceTopicId),
       )
     )
       return undefined;
@@ -423,7 +440,7 @@ export class MirrorCoordinator {
   #transition(
     mirror: MirrorEntry,
     event: string,
-    topics: readonly TopicTransition[],
+    topics: readonly MirroredTopicTransition[],
     problem = '',
   ): Promise<void> {
     return this.#alter(mirror, {

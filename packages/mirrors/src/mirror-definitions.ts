@@ -13,7 +13,7 @@ export const decodeMirrorDefinition = ({ definition }: MirrorEntry): MirrorDefin
 export const encodeMirrorDefinition = (definition: MirrorDefinition): Uint8Array =>
   Uint8Array.from(MirrorDefinitionCodec.encode(definition));
 
-export const redactedDefinition = ({
+export const redactedMirrorDefinition = ({
   source,
   registry,
   options,
@@ -34,7 +34,7 @@ export const redactedMirrors = ({ mirrors }: ClusterImage): ClusterImage['mirror
       name,
       {
         ...one,
-        definition: encodeMirrorDefinition(redactedDefinition(decodeMirrorDefinition(one))),
+        definition: encodeMirrorDefinition(redactedMirrorDefinition(decodeMirrorDefinition(one))),
       },
     ]),
   );

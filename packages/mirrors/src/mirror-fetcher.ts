@@ -3,16 +3,16 @@ import { defined } from '@relevo/base/assert';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { isCompacted } from '@relevo/controller/settings/topic-config';
 import { markTransient } from '@relevo/domain/transient-errors';
-import { isPaused } from './mirror-link.ts';
+import { isTopicMirroringPaused } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { CopyStop, divergenceMessage } from './mirrored-append.ts';
-import type { PartitionCopy } from './partition-copy.ts';
+import { MirrorCopyStoppedError, sourceDivergedMessage } from './mirrored-append.ts';
+import type { MirrorPartitionCopier } from './partition-copy.ts';
 import type { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
-import { TOPIC_RECREATED_REASON, unusableTopicReason } from './source-topics.ts';
-import { SourceError } from './source/source.ts';
+import { TOPIC_RECREATED_REASON, unmirrorableTopicReason } from './source-topics.ts';
+import { MirrorSourceError } from './source/source.ts';
 import type { SourcePartition, SourcePosition, SourceFetchResult } from './source/source.ts';
 import { rewriteUnstorableBatches } from './storable-batches.ts';
 import type { BatchRewriteDeps } from './storable-batches.ts';
@@ -43,7 +43,7 @@ export interface MirrorFetcherDeps extends Pick<Ports, 'clock'>, BatchRewriteDep
 }
 
 interface Fetched {
-  readonly copy: PartitionCopy;
+  readonly copy: MirrorPartitionCopier;
   /** The partition and its leader at the source. Undefined until the source has named a leader. */
   place: SourcePartition | undefined;
   /** The schemas of all records below this offset have been copied to this cluster. */
@@ -72,7 +72,7 @@ export class MirrorFetcher {
    * The partitions to fetch, in request order. A partition that gets records moves to the end,
    * because the source fills its response in this order.
    */
-  readonly #all = new Map<PartitionCopy, Fetched>();
+  readonly #all = new Map<MirrorPartitionCopier, Fetched>();
   readonly #loops = new Set<number>();
   #locatedMs = -Infinity;
   #isLocating = false;
@@ -89,7 +89,7 @@ export class MirrorFetcher {
    * Sets the partitions to fetch. Call it regularly with all partitions that are still being
    * mirrored. An empty set ends the fetch loops.
    */
-  update(copies: ReadonlySet<PartitionCopy>): void {
+  update(copies: ReadonlySet<MirrorPartitionCopier>): void {
     for (const copy of this.#all.keys()) if (!copies.has(copy)) this.#all.delete(copy);
     const schemasTo = this.#link.registry === undefined ? Infinity : 0;
     let lacksLeader = false;
@@ -111,11 +111,11 @@ export class MirrorFetcher {
     if (isDue && copies.size > 0 && !this.#isLocating) void this.#locate();
   }
 
-  #isActive({ topic, checkpoint }: PartitionCopy): boolean {
-    if (topic === undefined || !followsSource(topic)) return false;
+  #isActive({ topic, checkpoint }: MirrorPartitionCopier): boolean {
+    if (topic === undefined || !isTopicStillMirrored(topic)) return false;
     const skipsGap = checkpoint.isAtGap && this.#link.followsLogStart(topic.name);
     if (checkpoint.stopReason !== '' && !skipsGap) return false;
-    return !isPaused(this.#deps.image(), this.#link, topic.name);
+    return !isTopicMirroringPaused(this.#deps.image(), this.#link, topic.name);
   }
 
   /** Finds the partitions' leaders at the source, and starts a fetch loop for each leader. */
@@ -131,13 +131,13 @@ export class MirrorFetcher {
       const locate = async (fetched: Fetched): Promise<void> => {
         const { held, topic: entry, checkpoint } = fetched.copy;
         const topic = topics.get(held.topic);
-        const why = unusableTopicReason(topic, entry?.sourceTopicId);
+        const why = unmirrorableTopicReason(topic, entry?.sourceTopicId);
         const place = why === undefined ? topic?.partitions[held.number] : undefined;
         fetched.place = place !== undefined && place.leader >= 0 ? place : undefined;
         if (fetched.place !== undefined || checkpoint.stopReason !== '') return;
         throw why === TOPIC_RECREATED_REASON
-          ? new CopyStop(why)
-          : new SourceError(why ?? markTransient('it has no leader at the source'));
+          ? new MirrorCopyStoppedError(why)
+          : new MirrorSourceError(why ?? markTransient('it has no leader at the source'));
       };
       await Promise.all(all.map((one) => one.copy.attempt(() => locate(one))));
       for (const leader of new Set(all.flatMap(({ place }) => place?.leader ?? [])))
@@ -156,7 +156,7 @@ export class MirrorFetcher {
    */
   async #refreshEndOffsets(all: readonly Fetched[]): Promise<void> {
     const nowMs = this.#deps.clock.wallMs();
-    const isStale = (copy: PartitionCopy): boolean =>
+    const isStale = (copy: MirrorPartitionCopier): boolean =>
       !this.#isActive(copy) || copy.progress.sourceSeenMs < nowMs - STALE_END_MS;
     const stale = all.flatMap(({ copy, place }) =>
       place && isStale(copy) ? { ...place, copy } : [],
@@ -265,24 +265,26 @@ export class MirrorFetcher {
     // Report a partition that stays throttled: Kafka never sends a batch that is larger than its
     // quota allows in a whole window.
     if (askedMs > (fetched.throttledMs ?? Infinity) + THROTTLED_MAX_MS)
-      throw new SourceError(
+      throw new MirrorSourceError(
         "the source's quota lets nothing through: raise consumer_byte_rate there",
       );
     if (read.kind === 'throttled' || isOutOfRange(read)) return;
     if (read.kind === 'diverging')
-      throw new CopyStop(
-        divergenceMessage(Math.min(read.endOffset, position.offset - (copy.isComparing ? 0 : 1))),
+      throw new MirrorCopyStoppedError(
+        sourceDivergedMessage(
+          Math.min(read.endOffset, position.offset - (copy.isComparing ? 0 : 1)),
+        ),
       );
     if (read.kind === 'refused') {
-      if (read.code === 'MESSAGE_TOO_LARGE') throw new CopyStop(read.message);
+      if (read.code === 'MESSAGE_TOO_LARGE') throw new MirrorCopyStoppedError(read.message);
       fetched.place = undefined;
-      throw new SourceError(read.message);
+      throw new MirrorSourceError(read.message);
     }
     if (copy.isComparing) return copy.compare(read, position.offset, bytes > 0);
     if (read.batches.length > 0 || read.highWatermark <= position.offset) fetched.emptyAnswers = 0;
     else if (bytes === 0) fetched.emptyAnswers++;
     if (fetched.emptyAnswers > EMPTY_ANSWERS_MAX) {
-      throw new SourceError(
+      throw new MirrorSourceError(
         `the source sends nothing from offset ${position.offset} on, although it ends at ${read.highWatermark}: ` +
           'check its remote storage; if compaction has removed its last records, write one more there',
       );
@@ -343,7 +345,7 @@ export class MirrorFetcher {
     if (options.bytesPerSecond === 0) return Infinity;
     const image = this.#deps.image();
     const partitions = topicsOfMirror(image, name)
-      .filter(followsSource)
+      .filter(isTopicStillMirrored)
       .flatMap(({ topicId }) => image.topicsById.get(topicId)?.partitions ?? []);
     return (
       options.bytesPerSecond / Math.max(new Set(partitions.map(({ leader }) => leader)).size, 1)

@@ -7,13 +7,13 @@ import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import { mirrorNamed } from '@relevo/controller/mirrors/mirror-rules';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { HostedPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { saveStrandedRoute } from './handover/stranded-records.ts';
+import { saveStrandedRecordsRoute } from './handover/stranded-records.ts';
 import { registerMirrorMetrics } from './mirror-metrics.ts';
 import type { FailoverPointServer } from './moments/failover-point-server.ts';
-import { PartitionCopy } from './partition-copy.ts';
+import { MirrorPartitionCopier } from './partition-copy.ts';
 import type { PartitionCopyDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
 import type { RunningMirrorDeps } from './running-mirror.ts';
@@ -30,7 +30,7 @@ export type MirrorHostDeps = RunningMirrorDeps &
 export class MirrorHost {
   readonly name = 'mirrors';
   readonly #deps: MirrorHostDeps;
-  readonly #copies = new Map<HostedPartition, PartitionCopy>();
+  readonly #copies = new Map<HostedPartition, MirrorPartitionCopier>();
   readonly #mirrors = new Map<string, RunningMirror>();
   #timer: TimerHandle | undefined;
   #isStopped = false;
@@ -40,8 +40,8 @@ export class MirrorHost {
     registerMirrorMetrics(deps, this.#mirrors);
     deps.partitions.watch({
       led: (held, leaderEpoch) => {
-        if (readOnlyTopic(deps.image(), held.topicId) === undefined) return;
-        this.#copies.set(held, new PartitionCopy(held, leaderEpoch, deps));
+        if (unpromotedMirrorTopic(deps.image(), held.topicId) === undefined) return;
+        this.#copies.set(held, new MirrorPartitionCopier(held, leaderEpoch, deps));
         this.imageChanged();
       },
       lost: (held) => this.#copies.delete(held),
@@ -52,7 +52,7 @@ export class MirrorHost {
     return [
       ...this.#deps.groupOffsets.routes(),
       ...this.#deps.sourceMoments.routes(),
-      saveStrandedRoute(this.#deps.partitions),
+      saveStrandedRecordsRoute(this.#deps.partitions),
       route(methods.getMirrorProgress, async ({ name }) => this.running(name).progress()),
       route(methods.copySchemas, async ({ name }) => {
         const mirror = this.running(name);
@@ -114,7 +114,9 @@ export class MirrorHost {
     // Start no work without a lease from the controller: this broker's metadata may be stale, and
     // not show that a mirror was paused or promoted.
     if (!this.#deps.partitions.hasLease()) return;
-    const byMirror = new Map([...mirrors.keys()].map((name) => [name, new Array<PartitionCopy>()]));
+    const byMirror = new Map(
+      [...mirrors.keys()].map((name) => [name, new Array<MirrorPartitionCopier>()]),
+    );
     for (const copy of this.#copies.values()) {
       copy.maintain();
       byMirror.get(copy.topic?.mirror ?? '')?.push(copy);

@@ -2,7 +2,7 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { isEligible } from '@relevo/controller/image';
+import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
@@ -13,7 +13,7 @@ import type {
   MirrorRegistry,
 } from '@relevo/rpc/gen/client/mirrors';
 import { encodeMirrorDefinition } from './mirror-definitions.ts';
-import { KafkaSource, checkSource } from './source/kafka-source.ts';
+import { KafkaMirrorSource, checkMirrorSourceSettings } from './source/kafka-source.ts';
 import type { SourceCluster } from './source/source.ts';
 
 /**
@@ -65,7 +65,7 @@ export function openMirrorLink(
     selectsTopic: nameSelector(topics, excludedTopics),
     selectsGroup: nameSelector(groups.length === 0 ? ['*'] : groups, excludedGroups),
     followsLogStart: nameSelector([...followLogStart, OWN_REPARTITION_TOPICS]),
-    source: new KafkaSource(source, deps, sourceClusterId),
+    source: new KafkaMirrorSource(source, deps, sourceClusterId),
   };
 }
 
@@ -82,7 +82,7 @@ export function checkMirrorDefinition(definition: MirrorDefinition): void {
     !source.isRedacted && registry?.isRedacted !== true,
     'the credentials are missing, as after a restore: give them with "relevo mirror alter --command-config"',
   );
-  checkSource(source);
+  checkMirrorSourceSettings(source);
   check(topics.length > 0, 'name the topics to mirror, or use "*" for all');
   check(
     bytesPerSecond === 0 || bytesPerSecond >= RATE_MIN,
@@ -101,29 +101,37 @@ export function checkMirrorDefinition(definition: MirrorDefinition): void {
 
 /** Returns the live broker with the lowest id, which coordinates all mirrors. */
 export const mirrorCoordinatorId = (image: ClusterImage): BrokerId | undefined =>
-  [...image.brokers.keys()].sort((a, b) => a - b).find((id) => isEligible(image, id));
+  [...image.brokers.keys()].sort((a, b) => a - b).find((id) => isBrokerEligibleToLead(image, id));
 
-export const isPaused = ({ mirrors }: ClusterImage, link: MirrorLink, topic: string): boolean =>
-  mirrors.get(link.name)?.isPaused !== false || !link.selectsTopic(topic);
+export const isTopicMirroringPaused = (
+  { mirrors }: ClusterImage,
+  link: MirrorLink,
+  topic: string,
+): boolean => mirrors.get(link.name)?.isPaused !== false || !link.selectsTopic(topic);
 
-export const stopReasonOf = (image: ClusterImage, { topicId }: MirroredTopic): string | undefined =>
+export const mirroredTopicStopReason = (
+  image: ClusterImage,
+  { topicId }: MirroredTopic,
+): string | undefined =>
   [...(image.mirrorCheckpoints.get(topicId)?.values() ?? [])].find((one) => one.stopReason !== '')
     ?.stopReason;
 
-export const resyncAdvice = (mirror: string, stopReason: string): string =>
+export const mirrorResyncAdvice = (mirror: string, stopReason: string): string =>
   `${stopReason}; "relevo mirror resync ${mirror}" copies the topic again`;
 
 /** Returns why the mirroring of a topic is stopped or paused, or undefined if it is running. */
-export function haltReason(
+export function mirroringHaltReason(
   image: ClusterImage,
   link: MirrorLink,
   topic: MirroredTopic,
 ): string | undefined {
-  const reason = stopReasonOf(image, topic);
-  if (reason !== undefined) return resyncAdvice(link.name, reason);
+  const reason = mirroredTopicStopReason(image, topic);
+  if (reason !== undefined) return mirrorResyncAdvice(link.name, reason);
   if (!link.selectsTopic(topic.name))
     return 'the mirror no longer selects it: select it again, or delete it here';
-  return isPaused(image, link, topic.name) ? 'the mirror is paused: resume it' : undefined;
+  return isTopicMirroringPaused(image, link, topic.name)
+    ? 'the mirror is paused: resume it'
+    : undefined;
 }
 
 /** Whether a pattern is a literal name, not a regular expression. Its dots match only dots. */

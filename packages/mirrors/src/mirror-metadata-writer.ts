@@ -5,15 +5,18 @@
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
-import type { Caller, MirrorControllerCalls, ImageWaits } from './broker-services.ts';
+import type {
+  MirrorCheckpointProposal,
+  MirrorChange,
+} from '@relevo/controller/mirrors/mirror-changes';
+import type { Caller, MirrorControllerCalls, ClusterImageWaiter } from './broker-services.ts';
 
 const REQUEST_PROPOSALS_MAX = 500;
 
 export interface MirrorMetadataWriterDeps {
   readonly image: () => ClusterImage;
   readonly controller: MirrorControllerCalls;
-  readonly admin: ImageWaits;
+  readonly admin: ClusterImageWaiter;
 }
 
 export class MirrorMetadataWriter {
@@ -22,7 +25,9 @@ export class MirrorMetadataWriter {
   /**
    * The next batch of partition checkpoints for the controller. More are added until it is sent.
    */
-  #next: { readonly proposals: CheckpointProposal[]; readonly sent: Promise<void> } | undefined;
+  #next:
+    | { readonly proposals: MirrorCheckpointProposal[]; readonly sent: Promise<void> }
+    | undefined;
 
   constructor(deps: MirrorMetadataWriterDeps) {
     this.#deps = deps;
@@ -32,9 +37,9 @@ export class MirrorMetadataWriter {
     await this.#untilApplied(await this.#deps.controller.alterMirror(change, caller));
   }
 
-  propose(proposal: CheckpointProposal): Promise<void> {
+  propose(proposal: MirrorCheckpointProposal): Promise<void> {
     if (this.#next === undefined || this.#next.proposals.length >= REQUEST_PROPOSALS_MAX) {
-      const proposals: CheckpointProposal[] = [];
+      const proposals: MirrorCheckpointProposal[] = [];
       const sent = this.#turns.run(async () => {
         if (this.#next?.proposals === proposals) this.#next = undefined;
         await this.#untilApplied(await this.#deps.controller.commitCheckpoints(proposals));

@@ -4,7 +4,7 @@
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { totalOffsetCount } from './leftovers.ts';
-import { isPaused } from './mirror-link.ts';
+import { isTopicMirroringPaused } from './mirror-link.ts';
 import type { RunningMirror } from './running-mirror.ts';
 
 export function registerMirrorMetrics(
@@ -45,7 +45,7 @@ export function registerMirrorMetrics(
         ({ progress, checkpoint, held }) =>
           progress.problem !== '' &&
           checkpoint.stopReason === '' &&
-          !isPaused(image(), link, held.topic),
+          !isTopicMirroringPaused(image(), link, held.topic),
       ).length,
   );
   measure(

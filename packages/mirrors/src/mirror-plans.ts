@@ -4,32 +4,35 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleepOrYield } from '@relevo/base/sleep';
-import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorControllerCalls } from './broker-services.ts';
-import { notAdopted } from './mirror-coordinator.ts';
-import { abridgedList, formatFinding } from './copy-support.ts';
-import { unmatchedPatterns, haltReason } from './mirror-link.ts';
+import { topicNotAdoptedMessage } from './mirror-coordinator.ts';
+import { abridgedList, formatMessageWithNames } from './copy-support.ts';
+import { unmatchedPatterns, mirroringHaltReason } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { readSourceBrokerSettings, settingWarnings } from './report/broker-settings.ts';
+import {
+  readSourceBrokerSettings,
+  brokerSettingMismatchWarnings,
+} from './report/broker-settings.ts';
 import { topicSettingsCommand } from './report/command.ts';
 import { openResourceWarnings } from './report/open-resources.ts';
 import type { OpenResourcesDeps } from './report/open-resources.ts';
-import { protocolFindings } from './report/protocol.ts';
+import { mirrorProtocolFindings } from './report/protocol.ts';
 import { sampledRecordWarnings } from './report/samples.ts';
 import { unmatchedPatternWarnings, splitApplicationWarnings } from './report/selection.ts';
 import type { RunningMirror, RunningMirrorDeps } from './running-mirror.ts';
 import {
   fetchSourceOffsets,
-  selectedTopics,
+  topicsSelectedByMirror,
   readSourceTopicSettings,
-  unusableTopicReason,
+  unmirrorableTopicReason,
 } from './source-topics.ts';
 import type { SourceTopicSettings } from './source-topics.ts';
-import type { SourcePorts } from './source/connection.ts';
-import { SourceError } from './source/source.ts';
+import type { MirrorSourceIoPorts } from './source/connection.ts';
+import { MirrorSourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
 import { schemaContextWarnings } from './topic-contexts.ts';
 
@@ -38,7 +41,7 @@ const SHORT_TOMBSTONES_MS = 3600_000;
 /** Topic settings for durability. They are not copied; the operator is shown a command that would set them. */
 const DURABILITY = /^(min\.insync\.replicas|unclean\.leader\.election\.enable|flush\.mode)=/;
 
-export interface MirrorPlansDeps extends RunningMirrorDeps, OpenResourcesDeps, SourcePorts {
+export interface MirrorPlansDeps extends RunningMirrorDeps, OpenResourcesDeps, MirrorSourceIoPorts {
   readonly controller: MirrorControllerCalls;
 }
 
@@ -56,7 +59,7 @@ export async function planMirrorDefinition(
   const { source, options } = link;
   const image = deps.image();
   const entries = new Map(topicsOfMirror(image, link.name).map((one) => [one.name, one]));
-  const topics = selectedTopics(link, metadata).filter(
+  const topics = topicsSelectedByMirror(link, metadata).filter(
     ({ name }) => entries.get(name)?.phase !== 'promoted',
   );
   const added = topics.filter(({ name }) => !entries.has(name));
@@ -82,7 +85,7 @@ export async function planMirrorDefinition(
     warnings.push(`no topic of the source matches ${listed(missing)} yet; ${hidden}`);
   const blockers = added
     .filter(({ name }) => image.topicsByName.has(name))
-    .map(({ name }) => notAdopted(name));
+    .map(({ name }) => topicNotAdoptedMessage(name));
   const [widest] = added.toSorted((a, b) => b.partitions.length - a.partitions.length);
   if (widest !== undefined && blockers.length === 0) {
     await deps.controller.createTopic({
@@ -125,7 +128,7 @@ async function planSurroundings(
 ): Promise<Pick<MirrorPlan, 'groups' | 'warnings' | 'blockers'>> {
   const image = deps.image();
   const [names, all] = [new Set(topics.map(({ name }) => name)), [...metadata.topics.keys()]];
-  const found = [await protocolFindings(image, link, topics)];
+  const found = [await mirrorProtocolFindings(image, link, topics)];
   for (const part of [deps.groupOffsets, deps.schemaCopy, deps.aclCopy])
     found.push(await part.check(link, names));
   const blockers = found.flatMap((one) => one.blockers);
@@ -134,11 +137,13 @@ async function planSurroundings(
   );
   const paused = topicsOfMirror(image, link.name).filter(
     (one) =>
-      followsSource(one) && image.topicsById.has(one.topicId) && !link.selectsTopic(one.name),
+      isTopicStillMirrored(one) &&
+      image.topicsById.has(one.topicId) &&
+      !link.selectsTopic(one.name),
   );
   const theirs = await readSourceBrokerSettings(link.source, metadata);
   const warnings = [
-    ...formatFinding(
+    ...formatMessageWithNames(
       'these topics are no longer selected, so their copies are paused and fall behind',
       paused.map(({ name }) => name),
     ),
@@ -146,7 +151,7 @@ async function planSurroundings(
     ...splitApplicationWarnings(link, all, groups),
     ...found.flatMap((one) => one.warnings),
     ...(await schemaContextWarnings(deps, link, topics)),
-    ...settingWarnings(theirs, deps.localSettings),
+    ...brokerSettingMismatchWarnings(theirs, deps.localSettings),
     ...(await openResourceWarnings(deps, link, theirs, { topic: [...names], group: groups })),
   ];
   return { groups, warnings, blockers };
@@ -169,7 +174,7 @@ async function checkReadable(
       partitionMaxBytes: 1,
     }))
       if (read.kind === 'refused' && read.code !== 'OFFSET_OUT_OF_RANGE')
-        throw new SourceError(read.message);
+        throw new MirrorSourceError(read.message);
   }
 }
 
@@ -213,7 +218,7 @@ function topicWarnings(
  * state twice, `quietMs` apart, to detect activity. With `isAll`, a topic that the mirror selects
  * but the promotion would leave out is a blocker too.
  */
-export async function planPromotion(
+export async function planMirrorPromotion(
   deps: MirrorPlansDeps,
   mirror: RunningMirror,
   {
@@ -236,8 +241,8 @@ export async function planPromotion(
   const blockers = entries.flatMap((entry) => {
     const { name, sourceTopicId } = entry;
     let why =
-      haltReason(image, link, entry) ??
-      unusableTopicReason(metadata.topics.get(name), sourceTopicId);
+      mirroringHaltReason(image, link, entry) ??
+      unmirrorableTopicReason(metadata.topics.get(name), sourceTopicId);
     const differs = (other: Offsets): boolean => other.get(name)?.join() !== ends.get(name)?.join();
     if (differs(before.ends)) why ??= 'it still grows at the source: stop its producers';
     if (differs(stable)) why ??= 'a transaction is open at the source: let it end or time out';
@@ -245,13 +250,13 @@ export async function planPromotion(
   });
   const mirrored = new Set(topicsOfMirror(image, link.name).map(({ name }) => name));
   const planned = new Set(entries.map(({ name }) => name));
-  for (const { name } of isAll ? selectedTopics(link, metadata) : []) {
+  for (const { name } of isAll ? topicsSelectedByMirror(link, metadata) : []) {
     const isOwn = image.topicsByName.has(name) && !mirrored.has(name);
     const isLeftOut = mirrored.has(name) ? isFollowed(deps, name) : true;
     if (!planned.has(name) && isLeftOut)
       blockers.push(
         isOwn
-          ? notAdopted(name)
+          ? topicNotAdoptedMessage(name)
           : `topic "${name}" is new at the source: try again shortly, or see "relevo mirror status" for what keeps it out`,
       );
   }
@@ -263,7 +268,7 @@ export async function planPromotion(
   warnings.push(...(await deps.aclCopy.preview(link)).filter((one) => !warnings.includes(one)));
   const sources = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
   warnings.push(...(await schemaContextWarnings(deps, link, sources)));
-  if (isAll) warnings.push(...deletedCopyWarnings(deps, link, metadata));
+  if (isAll) warnings.push(...deletedMirrorTopicWarnings(deps, link, metadata));
   for (const { group, offsets, hasMembers } of groups) {
     if (earlier.get(group) !== JSON.stringify(offsets))
       blockers.push(`group "${group}" still commits at the source: stop its consumers`);
@@ -282,7 +287,7 @@ export async function planPromotion(
 }
 
 /** Returns a warning for each topic that cannot be promoted because its local copy was deleted. */
-export const deletedCopyWarnings = (
+export const deletedMirrorTopicWarnings = (
   { image }: RunningMirrorDeps,
   link: MirrorLink,
   { topics }: SourceMetadata,
@@ -319,7 +324,7 @@ async function lookAt(
   return { metadata, stable, ends, groups: await groupOffsets.read(link, new Set(ends.keys())) };
 }
 
-export function checkNoBlockers({ blockers }: MirrorPlan): void {
+export function checkNoMirrorPlanBlockers({ blockers }: MirrorPlan): void {
   if (blockers.length === 0) return;
   const more = blockers.length > NAMES_SHOWN ? ` (and ${blockers.length - NAMES_SHOWN} more)` : '';
   throw new ApiError(

@@ -17,7 +17,7 @@ import {
   LOG_OVERHEAD,
   MAGIC,
   MAGIC_AT,
-  patchBatch,
+  patchBaseOffsetAndEpoch,
   readBatchHeader,
   writeCrc,
 } from '@relevo/record/batch-header';
@@ -33,7 +33,7 @@ const FILLER_OFFSETS_MAX = 2 ** 30;
 const GAP_FILLERS_MAX = 16;
 
 /** Thrown when the copy of a partition must stop, and a retry cannot help. The message says why. */
-export class CopyStop extends Error {
+export class MirrorCopyStoppedError extends Error {
   override readonly name = 'CopyStop';
 }
 
@@ -82,7 +82,7 @@ export class MirroredAppend {
     };
     while (at < batches.length) {
       const header = this.#headerAt(batches, at);
-      if (typeof header === 'string' && at === 0) throw new CopyStop(header);
+      if (typeof header === 'string' && at === 0) throw new MirrorCopyStoppedError(header);
       if (typeof header === 'string' || header.nextOffset > limit) break;
       const { baseOffset, nextOffset, recordCount, partitionLeaderEpoch: epoch } = header;
       if (this.epochs.at(-1)?.epoch !== epoch) this.epochs.push({ epoch, startOffset: this.#end });
@@ -93,7 +93,7 @@ export class MirroredAppend {
       const isReplaced = baseOffset < this.#end;
       if (baseOffset !== this.#end) cut();
       if (!this.fillTo(isReplaced ? nextOffset : baseOffset, header.maxTimestamp)) break;
-      patchBatch(batches, at, { baseOffset, leaderEpoch: this.#leaderEpoch });
+      patchBaseOffsetAndEpoch(batches, at, { baseOffset, leaderEpoch: this.#leaderEpoch });
       this.#end = Math.max(this.#end, nextOffset);
       at += header.sizeInBytes;
       if (isReplaced) from = at;
@@ -128,7 +128,10 @@ export class MirroredAppend {
   }
 
   #addOwn(batch: Uint8Array, offsets: number): void {
-    patchBatch(batch, 0, { baseOffset: this.#end as Offset, leaderEpoch: this.#leaderEpoch });
+    patchBaseOffsetAndEpoch(batch, 0, {
+      baseOffset: this.#end as Offset,
+      leaderEpoch: this.#leaderEpoch,
+    });
     this.#parts.push(batch);
     this.#end += offsets;
   }
@@ -146,7 +149,7 @@ export class MirroredAppend {
       const { sizeInBytes, baseOffset, recordCount } = header;
       if (sizeInBytes > BATCH_BYTES_MAX)
         return unfit(`has ${sizeInBytes} bytes, and the limit is ${BATCH_BYTES_MAX}`);
-      return baseOffset < this.#end && recordCount > 0 ? divergenceMessage(baseOffset) : header;
+      return baseOffset < this.#end && recordCount > 0 ? sourceDivergedMessage(baseOffset) : header;
     } catch (error) {
       if (error instanceof BatchError && error.code === 'BAD_TIMESTAMP')
         return unfit(`has timestamps that are not in milliseconds (${error.message})`);
@@ -156,7 +159,7 @@ export class MirroredAppend {
   }
 }
 
-export const divergenceMessage = (offset: number): string =>
+export const sourceDivergedMessage = (offset: number): string =>
   `the source has diverged: it has lost or replaced records that were copied, at least from offset ${offset} on`;
 
 /**

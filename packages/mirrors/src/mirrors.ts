@@ -3,39 +3,60 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
-import { hasTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
 import type { MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
 import { checkNewMirror } from '@relevo/controller/mirrors/mirror-commands';
 import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import {
-  checkHasMirrors,
-  checkHasTimelines,
+  checkMirrorsSupported,
+  checkTimelinesSupported,
   mirrorNamed,
 } from '@relevo/controller/mirrors/mirror-rules';
-import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import {
+  awaitsMirrorRewind,
+  isTopicStillMirrored,
+  topicsOfMirror,
+} from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
-import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';
-import { freezeSourceTopics, planSwitchover, prepareUnfreeze } from './handover/planned-switch.ts';
-import { planRejoin } from './handover/rejoin-plan.ts';
+import type {
+  MirrorAccessControl,
+  Caller,
+  ClusterImageWaiter,
+  MetadataFreshness,
+} from './broker-services.ts';
+import {
+  freezeSourceTopics,
+  planSwitchover,
+  prepareSourceTopicUnfreeze,
+} from './handover/planned-switch.ts';
+import { planMirrorRejoin } from './handover/rejoin-plan.ts';
 import { strandedTopicName } from './handover/stranded-records.ts';
 import { checkNoReverseMirrors } from './leftovers.ts';
 import {
   checkMirrorDefinition,
   openMirrorLink,
   nameSelector,
-  stopReasonOf,
+  mirroredTopicStopReason,
   unmatchedPatterns,
-  haltReason,
+  mirroringHaltReason,
 } from './mirror-link.ts';
 import { decodeMirrorDefinition, encodeMirrorDefinition } from './mirror-definitions.ts';
 import type { MirrorHost } from './mirror-host.ts';
-import { checkNoBlockers, planMirrorDefinition, planPromotion } from './mirror-plans.ts';
+import {
+  checkNoMirrorPlanBlockers,
+  planMirrorDefinition,
+  planMirrorPromotion,
+} from './mirror-plans.ts';
 import type { MirrorPlansDeps } from './mirror-plans.ts';
-import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from './source-topics.ts';
-import { SourceError } from './source/source.ts';
+import {
+  fetchSourceOffsets,
+  topicsSelectedByMirror,
+  unmirrorableTopicReason,
+} from './source-topics.ts';
+import { MirrorSourceError } from './source/source.ts';
 import type { SourceMetadata } from './source/source.ts';
 import { mirrorStatus } from './status.ts';
 import { verifyMirroredTopics } from './verify.ts';
@@ -58,8 +79,8 @@ const NO_DEFINITION: api.MirrorDefinition = {
 
 export type MirrorAdminDeps = MirrorPlansDeps &
   MirrorVerifyDeps & {
-    readonly access: Access;
-    readonly admin: ImageWaits;
+    readonly access: MirrorAccessControl;
+    readonly admin: ClusterImageWaiter;
     readonly freshness: MetadataFreshness;
     readonly host: MirrorHost;
   };
@@ -87,7 +108,7 @@ export class MirrorAdmin {
     checkMirrorDefinition(definition);
     const { plan, sourceClusterId } = await this.#plan({ name }, definition, planMirrorDefinition);
     if (validateOnly) return plan;
-    checkNoBlockers(plan);
+    checkNoMirrorPlanBlockers(plan);
     const value = {
       sourceClusterId,
       definition: encodeMirrorDefinition(definition),
@@ -119,7 +140,7 @@ export class MirrorAdmin {
       scopeOf(definition) === scopeOf(stored)
         ? NO_PLAN
         : (await this.#plan(mirror, definition, planMirrorDefinition)).plan;
-    checkNoBlockers(plan);
+    checkNoMirrorPlanBlockers(plan);
     const value = {
       sourceClusterId: mirror.sourceClusterId,
       definition: encodeMirrorDefinition(definition),
@@ -141,7 +162,7 @@ export class MirrorAdmin {
     return this.#remove(
       caller,
       mirror,
-      deleteTopics ? this.#topics(name, []).filter(followsSource) : [],
+      deleteTopics ? this.#topics(name, []).filter(isTopicStillMirrored) : [],
       true,
     );
   }
@@ -173,15 +194,16 @@ export class MirrorAdmin {
     const mirror = await this.#managed(caller, name);
     const entries = this.#topics(name, topics, topics.length > 0).filter(
       (one) =>
-        topics.length > 0 || (followsSource(one) && stopReasonOf(image(), one) !== undefined),
+        topics.length > 0 ||
+        (isTopicStillMirrored(one) && mirroredTopicStopReason(image(), one) !== undefined),
     );
     if (entries.length === 0) return { topics: [] };
     const { link } = host.running(name);
     const available = new Set(
-      selectedTopics(link, await link.source.metadata()).map((one) => one.name),
+      topicsSelectedByMirror(link, await link.source.metadata()).map((one) => one.name),
     );
     const blockers = entries.flatMap((one) => {
-      if (!followsSource(one) && image().topicsById.has(one.topicId))
+      if (!isTopicStillMirrored(one) && image().topicsById.has(one.topicId))
         return [
           `topic "${one.name}" is promoted, and may have records of its own: delete it first`,
         ];
@@ -189,7 +211,7 @@ export class MirrorAdmin {
         ? []
         : [`topic "${one.name}" is not selected, or the source does not have it any more`];
     });
-    checkNoBlockers({
+    checkNoMirrorPlanBlockers({
       ...NO_PLAN,
       blockers: mirror.isPaused ? ['the mirror is paused: resume it first'] : blockers,
     });
@@ -208,13 +230,13 @@ export class MirrorAdmin {
         `the quiet time is ${quietMs} ms: use 1 to ${QUIET_MAX_MS}`,
       );
     return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
-      const { ends, ...plan } = await planPromotion(this.#deps, host.running(mirror.name), {
+      const { ends, ...plan } = await planMirrorPromotion(this.#deps, host.running(mirror.name), {
         entries,
         isAll,
         quietMs,
       });
       if (!request.execute) return plan;
-      checkNoBlockers(plan);
+      checkNoMirrorPlanBlockers(plan);
       await this.#change(caller, mirror, promotionOf(entries, ends, isAll), [
         'promoteMirror',
         request,
@@ -225,13 +247,13 @@ export class MirrorAdmin {
 
   async switch(caller: Caller, request: api.SwitchMirrorRequest): Promise<api.MirrorPlan> {
     const mirror = await this.#managed(caller, request.name);
-    checkHasTimelines(this.#deps.image());
+    checkTimelinesSupported(this.#deps.image());
     if (request.cancel) return this.#cancelSwitch(caller, mirror, request);
     const running = this.#deps.host.running(mirror.name);
     return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
       const plan = await planSwitchover(this.#deps, running, entries, isAll);
       if (!request.execute) return plan;
-      checkNoBlockers(plan);
+      checkNoMirrorPlanBlockers(plan);
       const ends = await freezeSourceTopics(this.#deps, running.link, entries).catch(
         async (error: unknown) => {
           const outcome = await this.#cancelSwitch(caller, mirror, request).then(
@@ -260,9 +282,9 @@ export class MirrorAdmin {
     mirror: MirrorEntry,
     request: api.SwitchMirrorRequest,
   ): Promise<api.MirrorPlan> {
-    const thaw = await prepareUnfreeze(() => this.#deps.host.running(mirror.name).link);
+    const thaw = await prepareSourceTopicUnfreeze(() => this.#deps.host.running(mirror.name).link);
     const following = (): MirroredTopic[] =>
-      this.#topics(mirror.name, request.topics).filter(followsSource);
+      this.#topics(mirror.name, request.topics).filter(isTopicStillMirrored);
     const topics = following().map(({ topicId }) => topicEnds({ topicId }));
     const value = { event: 'cancel', topics, problem: '', closes: false };
     await this.#change(caller, mirror, { case: 'transition', value }, [
@@ -311,7 +333,7 @@ export class MirrorAdmin {
     const { name, definition: given = NO_DEFINITION, execute } = request;
     const { image, changes, random } = this.#deps;
     await this.#authorizeManagement(caller);
-    checkHasTimelines(image());
+    checkTimelinesSupported(image());
     const known = image().mirrors.get(name);
     if (known === undefined) checkNewMirror(image(), name);
     const definition = altered(known ? decodeMirrorDefinition(known) : NO_DEFINITION, given);
@@ -319,9 +341,9 @@ export class MirrorAdmin {
     const {
       plan: { transitions, ...plan },
       sourceClusterId,
-    } = await this.#plan(known ?? { name }, definition, planRejoin);
+    } = await this.#plan(known ?? { name }, definition, planMirrorRejoin);
     if (!execute) return plan;
-    checkNoBlockers(plan);
+    checkNoMirrorPlanBlockers(plan);
     const audit = ['rejoinMirror', audited(definition)] as const;
     const update = {
       sourceClusterId,
@@ -350,7 +372,7 @@ export class MirrorAdmin {
   ): Promise<api.MirrorTopicNames> {
     const mirror = await this.#managed(caller, request.name);
     const all = this.#topics(mirror.name, request.topics);
-    const entries = all.filter(followsSource);
+    const entries = all.filter(isTopicStillMirrored);
     const { isPromotable, gone } = await this.#probe(mirror, entries);
     if (isPromotable && !request.force) {
       throw new ApiError(
@@ -364,18 +386,21 @@ export class MirrorAdmin {
     // named topics has stopped mirroring, or was deleted at the source.
     const areStopped =
       !closes &&
-      entries.every((one) => gone.includes(one) || stopReasonOf(image(), one) !== undefined);
-    const keepsAll = request.asCopied || areStopped || !hasTimelines(image());
+      entries.every(
+        (one) => gone.includes(one) || mirroredTopicStopReason(image(), one) !== undefined,
+      );
+    const keepsAll = request.asCopied || areStopped || !supportsTopicTimelines(image());
     if (request.asCopied) await this.#deps.stateImport.fenceWriters(all);
     else checkRejoined(all);
     if (isPromotable && !keepsAll) await this.#untilFreshFailoverPoint(mirror);
-    const topics = [...entries, ...(request.asCopied ? all.filter(awaitsRewind) : [])].map((one) =>
-      topicEnds({
-        topicId: one.topicId,
-        cut: keepsAll
-          ? undefined
-          : { ...NO_TRUNCATION, savedTopic: strandedTopicName(one, this.#deps) },
-      }),
+    const topics = [...entries, ...(request.asCopied ? all.filter(awaitsMirrorRewind) : [])].map(
+      (one) =>
+        topicEnds({
+          topicId: one.topicId,
+          cut: keepsAll
+            ? undefined
+            : { ...NO_TRUNCATION, savedTopic: strandedTopicName(one, this.#deps) },
+        }),
     );
     const value = {
       event: keepsAll ? 'failOver' : 'failOverToMoment',
@@ -399,7 +424,7 @@ export class MirrorAdmin {
       const entries = this.#topics(name, topics, true).filter(
         (one) =>
           this.#deps.image().topicsById.has(one.topicId) ||
-          (followsSource(one) && link.selectsTopic(one.name)),
+          (isTopicStillMirrored(one) && link.selectsTopic(one.name)),
       );
       await checkNoReverseMirrors(this.#deps.image(), link, entries);
       yield* verifyMirroredTopics(this.#deps, link, entries, topics.length === 0);
@@ -418,7 +443,7 @@ export class MirrorAdmin {
     access.check(caller, 'alterMirrors', 'cluster');
     access.check(caller, 'alterSettings', 'cluster');
     await freshness.untilCurrent();
-    checkHasMirrors(image());
+    checkMirrorsSupported(image());
   }
 
   async #managed(caller: Caller, name: string): Promise<MirrorEntry> {
@@ -476,7 +501,7 @@ export class MirrorAdmin {
     const { image, host, timers } = this.#deps;
     const { link } = host.running(name);
     const unknown = { isPromotable: false, gone: [] };
-    if (entries.length === 0 || entries.some((one) => haltReason(image(), link, one)))
+    if (entries.length === 0 || entries.some((one) => mirroringHaltReason(image(), link, one)))
       return unknown;
     // Retry for a while, so that a leader election at the source is not mistaken for an outage.
     const patience = { waitMs: PROBE_MS, sleep: (delayMs: number) => sleep(timers, delayMs) };
@@ -490,14 +515,14 @@ export class MirrorAdmin {
         const { topics } = await retryWhileTransient(this.#deps, patience, look);
         return {
           isPromotable: !entries.some((one) =>
-            unusableTopicReason(topics.get(one.name), one.sourceTopicId),
+            unmirrorableTopicReason(topics.get(one.name), one.sourceTopicId),
           ),
           gone: entries.filter(
             (one) => topics.get(one.name)?.error === 'UNKNOWN_TOPIC_OR_PARTITION',
           ),
         };
       } catch (error) {
-        if (error instanceof SourceError) return unknown;
+        if (error instanceof MirrorSourceError) return unknown;
         throw error;
       }
     };

@@ -3,18 +3,18 @@
  * this cluster. An ACL that would cover their names is replaced by one ACL for each name that the
  * mirror brings. An ACL that is here already stays, because applications may be using it.
  */
-import { aclKey, coversName } from '@relevo/base/rights';
+import { aclKey, aclCoversResourceName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
-import { validateRecord } from '@relevo/controller/records';
+import { validateMetadataRecord } from '@relevo/controller/records';
 import { subjectNames } from '@relevo/controller/schemas/lookups';
 import type { LocalGroups } from './broker-services.ts';
 import { chunksOf } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { unmirroredSubjects, subjectsOfTopic, topicsOfGroup } from './local-resources.ts';
 import type { LocalResourcesDeps, OtherTeamsResources } from './local-resources.ts';
-import { aclsCopiedBy, isPattern, formatAclFinding } from './copyable-acls.ts';
+import { aclsCopiedByMirror, isWildcardOrPrefixAcl, formatAclFinding } from './copyable-acls.ts';
 import type { CopyableAcls } from './copyable-acls.ts';
-import { listGroups } from './source-groups.ts';
+import { listSourceGroups } from './source-groups.ts';
 
 const GROUPS_AT_ONCE = 32;
 const NARROWED = {
@@ -57,13 +57,15 @@ export async function createAclNarrower(
   };
   const coversOwn = (rule: Acl): boolean => {
     const { own } = names[rule.type] ?? NO_NAMES;
-    return isPattern(rule) ? [...own].some((name) => coversName(rule, name)) : own.has(rule.name);
+    return isWildcardOrPrefixAcl(rule)
+      ? [...own].some((name) => aclCoversResourceName(rule, name))
+      : own.has(rule.name);
   };
   const theirs = new Set(offered.map(aclKey));
   const reserved = others.grants.filter((grant) => !theirs.has(aclKey(grant)));
   const coversReserved = (rule: Acl): boolean =>
-    isPattern(rule) &&
-    reserved.some(({ type, name }) => type === rule.type && coversName(rule, name));
+    isWildcardOrPrefixAcl(rule) &&
+    reserved.some(({ type, name }) => type === rule.type && aclCoversResourceName(rule, name));
   return (selected) => {
     const isHere = (rule: Acl): boolean => deps.image().acls.has(aclKey(rule));
     const crossing = selected.filter(
@@ -74,9 +76,9 @@ export async function createAclNarrower(
     const narrow = (rule: Acl): Acl[] =>
       (names[rule.type] ?? NO_NAMES).mirrored
         // An ACL for a group that is called "*" would be the wildcard again.
-        .filter((name) => name !== '*' && coversName(rule, name))
+        .filter((name) => name !== '*' && aclCoversResourceName(rule, name))
         .map((name) => ({ ...rule, name, prefixed: false }))
-        .filter((one) => !validateRecord({ ...one, kind: 'accessRule', removed: false }))
+        .filter((one) => !validateMetadataRecord({ ...one, kind: 'accessRule', removed: false }))
         .filter((one) => isHere(one) || !coversOwn(one))
         .concat(narrowedDenyAcls(rule, whole));
     return {
@@ -106,9 +108,9 @@ export function narrowedDenyAcls(rule: Acl, copied: readonly Acl[]): Acl[] {
   return (rule.deny ? copied : []).flatMap((grant) => {
     if (grant.deny || grant.type !== rule.type) return [];
     if (grant.principal !== rule.principal && isOneUser(grant) && isOneUser(rule)) return [];
-    if (isPattern(grant) && coversName(grant, rule.name)) return rule;
+    if (isWildcardOrPrefixAcl(grant) && aclCoversResourceName(grant, rule.name)) return rule;
     const { name, prefixed } = grant;
-    return coversName(rule, name) ? { ...rule, name, prefixed } : [];
+    return aclCoversResourceName(rule, name) ? { ...rule, name, prefixed } : [];
   });
 }
 
@@ -120,17 +122,19 @@ async function groupNames(
 ): Promise<Names> {
   if (others.topics.size === 0 || rules.length === 0) return NO_NAMES;
   const inUse = new Set(await deps.namesInUse('group'));
-  const covered = [...inUse].filter((group) => rules.some((rule) => coversName(rule, group)));
+  const covered = [...inUse].filter((group) =>
+    rules.some((rule) => aclCoversResourceName(rule, group)),
+  );
   const own: string[] = [];
   for (const some of chunksOf(covered, GROUPS_AT_ONCE)) {
     const read = await Promise.all(some.map((group) => topicsOfGroup(deps, group)));
     own.push(...some.filter((_, at) => read[at]?.some((topic) => others.topics.has(topic))));
   }
   const failures: string[] = [];
-  const listed = rules.some(isPattern) ? await listGroups(link, failures) : [];
+  const listed = rules.some(isWildcardOrPrefixAcl) ? await listSourceGroups(link, failures) : [];
   // A group keeps its ACLs if it has moved here and expired at the source, or if the source's list
   // of groups is incomplete.
-  const earlier = aclsCopiedBy(deps.image(), link).flatMap(({ type, name, prefixed }) =>
+  const earlier = aclsCopiedByMirror(deps.image(), link).flatMap(({ type, name, prefixed }) =>
     type === 'group' && !prefixed && (inUse.has(name) || failures.length > 0) ? name : [],
   );
   return {
@@ -150,7 +154,7 @@ async function transactionalIds(
     (one) => !one.deny && one.name !== '*' && image().acls.has(aclKey(one)),
   );
   const ids = await namesInUse('transactionalId');
-  const own = ids.filter((id) => !alike.some((rule) => coversName(rule, id)));
+  const own = ids.filter((id) => !alike.some((rule) => aclCoversResourceName(rule, id)));
   return { own: new Set(own), mirrored: [] };
 }
 

@@ -10,7 +10,11 @@ import type { LeaderEpoch } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
-import { awaitsRewind, checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
+import {
+  awaitsMirrorRewind,
+  checkpointOf,
+  isTopicStillMirrored,
+} from '@relevo/controller/parts/mirrors';
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -18,7 +22,7 @@ import { markTransient, problemTextOf } from '@relevo/domain/transient-errors';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import type {
   AppendOutcome,
-  DeletionOutcome,
+  RecordDeletionOutcome,
   HostedPartition,
   KnownProducer,
   LeaderPartitionState,
@@ -27,7 +31,11 @@ import type {
 } from '@relevo/replicas/partition-io';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
-import { CopyStop, MirroredAppend, divergenceMessage } from './mirrored-append.ts';
+import {
+  MirrorCopyStoppedError,
+  MirroredAppend,
+  sourceDivergedMessage,
+} from './mirrored-append.ts';
 import { batchesDiffer } from './same-batch.ts';
 import type { SourcePosition, SourceFetchResult } from './source/source.ts';
 
@@ -66,9 +74,9 @@ type Observed = Pick<
   'sourceEndOffset' | 'sourceSeenMs' | 'caughtUpMs' | 'tombstonesUntilMs'
 >;
 
-class SourceGapError extends CopyStop {}
+class SourceGapError extends MirrorCopyStoppedError {}
 
-export class PartitionCopy {
+export class MirrorPartitionCopier {
   readonly held: HostedPartition;
   /** Whether the last fetch has confirmed that the copy's position matches the source's log. */
   isChecked = false;
@@ -138,7 +146,7 @@ export class PartitionCopy {
       stableOffset: led?.lastStableOffset ?? -1,
       compactedTo: this.checkpoint.compactedTo,
       skippedTo: this.checkpoint.startOffset,
-      isStill: this.topic !== undefined && awaitsRewind(this.topic) && this.#isSettled,
+      isStill: this.topic !== undefined && awaitsMirrorRewind(this.topic) && this.#isSettled,
       problem: led?.shortage?.message ?? (shortage || this.problem),
     };
   }
@@ -162,7 +170,7 @@ export class PartitionCopy {
   }
 
   /** Call it right before a fetch. Returns the offset and epoch to fetch from, or undefined to skip the fetch. */
-  nextFetch(): ReturnType<PartitionCopy['position']> {
+  nextFetch(): ReturnType<MirrorPartitionCopier['position']> {
     const log = this.#log();
     if (log === undefined) return undefined;
     if (this.#deps.clock.monotonicMs() > this.#watchedUntilMs) this.interrupted();
@@ -213,7 +221,7 @@ export class PartitionCopy {
     const own = await this.#deps.partitions.read(this.#at, options);
     if (own.kind === 'refused') throw new ApiError(own.code, own.message);
     if (own.kind === 'records' && batchesDiffer(own.batches, read.batches))
-      throw new CopyStop(divergenceMessage(offset));
+      throw new MirrorCopyStoppedError(sourceDivergedMessage(offset));
     if (interruptions === this.#interruptions) this.#comparison = 'done';
   }
 
@@ -224,7 +232,7 @@ export class PartitionCopy {
   async attempt(work: () => Promise<void>): Promise<void> {
     try {
       await work().catch(async (error: unknown) => {
-        if (!(error instanceof CopyStop)) throw error;
+        if (!(error instanceof MirrorCopyStoppedError)) throw error;
         await this.#commit({ stopReason: error.message, isAtGap: error instanceof SourceGapError });
         this.#deps.logger.error('a mirrored partition has stopped', this.#facts(error));
       });
@@ -282,7 +290,7 @@ export class PartitionCopy {
     this.isChecked = !this.isComparing;
     this.#watchedUntilMs = this.#deps.clock.monotonicMs() + UNWATCHED_MS;
     if (run.endOffset === log.logEndOffset) this.problem = '';
-    else if (this.topic !== undefined && followsSource(this.topic)) this.#append(run);
+    else if (this.topic !== undefined && isTopicStillMirrored(this.topic)) this.#append(run);
   }
 
   /**
@@ -295,7 +303,7 @@ export class PartitionCopy {
   ): Promise<void> {
     if (this.position()?.offset !== offset) return;
     this.sawSourceEnd(source.end, this.#deps.clock.wallMs());
-    if (source.end < offset) throw new CopyStop(divergenceMessage(source.end));
+    if (source.end < offset) throw new MirrorCopyStoppedError(sourceDivergedMessage(source.end));
     if (source.start <= offset)
       throw new ApiError('OFFSET_OUT_OF_RANGE', `the source does not serve offset ${offset}`);
     if (this.isComparing) {
@@ -421,7 +429,7 @@ export class PartitionCopy {
     const { caughtUpMs, tombstonesUntilMs } = this.#observed;
     const untilMs = Math.min(tombstonesUntilMs, caughtUpMs + this.settings.deleteRetentionMs);
     if (this.#deps.clock.wallMs() <= untilMs) return;
-    throw new CopyStop(
+    throw new MirrorCopyStoppedError(
       `the copy was behind for longer than delete.retention.ms (${untilMs - caughtUpMs}), and the source has compacted ` +
         'what follows, so deleted keys could stay here: raise that setting at the source if a whole copy takes longer',
     );
@@ -486,7 +494,7 @@ export class PartitionCopy {
   }
 }
 
-function checkDone(outcome: AppendOutcome | DeletionOutcome): void {
+function checkDone(outcome: AppendOutcome | RecordDeletionOutcome): void {
   if (outcome.kind !== 'refused') return;
   const damage =
     'the source has sent a batch with a wrong CRC: check the disk of its leader, or let another replica lead there';

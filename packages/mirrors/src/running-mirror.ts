@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { followsSource } from '@relevo/controller/parts/mirrors';
+import { isTopicStillMirrored } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
 import { problemTextOf } from '@relevo/domain/transient-errors';
 import {
@@ -20,7 +20,7 @@ import { MirrorFetcher } from './mirror-fetcher.ts';
 import { mirrorCoordinatorId, openMirrorLink } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { decodeMirrorDefinition } from './mirror-definitions.ts';
-import type { PartitionCopy } from './partition-copy.ts';
+import type { MirrorPartitionCopier } from './partition-copy.ts';
 import type { SchemaSync } from './schema-sync.ts';
 import { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
 import { partitionLag } from './status.ts';
@@ -44,7 +44,7 @@ export class RunningMirror {
   readonly link: MirrorLink;
   readonly schemas: SchemaSyncScheduler;
   /** The copies of the mirror's partitions that this broker leads. */
-  copies: readonly PartitionCopy[] = [];
+  copies: readonly MirrorPartitionCopier[] = [];
   copiedBytes = 0;
   readonly #deps: RunningMirrorDeps;
   readonly #fetcher: MirrorFetcher;
@@ -86,9 +86,11 @@ export class RunningMirror {
   }
 
   /** Starts the mirror's due work on this broker, and samples its throughput and lag. Call it regularly. */
-  update(entry: MirrorEntry, copies: readonly PartitionCopy[]): void {
+  update(entry: MirrorEntry, copies: readonly MirrorPartitionCopier[]): void {
     this.copies = copies;
-    this.#fetcher.update(new Set(copies.filter(({ topic }) => topic && followsSource(topic))));
+    this.#fetcher.update(
+      new Set(copies.filter(({ topic }) => topic && isTopicStillMirrored(topic))),
+    );
     if (this.isCoordinator) void this.#coordinator.run(entry);
     else this.#coordinator.resign();
     const atMs = this.#deps.clock.monotonicMs();

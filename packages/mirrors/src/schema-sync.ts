@@ -8,17 +8,17 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { NO_CLIENT } from '@relevo/base/thread-budget';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
-import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { replay } from '@relevo/controller/replay';
+import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { replayMetadataRecords } from '@relevo/controller/replay';
 import {
-  COPIED_BY_SETTING,
+  SUBJECT_MIRROR_SETTING,
   SUBJECT_SETTINGS,
-  mirrorOf,
-  settingsOf,
+  mirrorOfSubject,
+  subjectSettingsOf,
   subjectNames,
-  schemasNamed,
+  schemasByIdOrDigest,
 } from '@relevo/controller/schemas/lookups';
 import { invalidSchema } from '@relevo/controller/schemas/registry-error';
 import {
@@ -26,31 +26,31 @@ import {
   isLocalSubject,
   planSchemaChange,
 } from '@relevo/controller/schemas/schema-commands';
-import type { SubjectCopy } from '@relevo/controller/schemas/schema-commands';
-import type { RegistryGet } from '@relevo/domain/registry-get';
-import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
+import type { MirroredSubjectCopy } from '@relevo/controller/schemas/schema-commands';
+import type { SchemaRegistryHttpGet } from '@relevo/domain/registry-get';
+import { schemaContextOfSubject, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { MirrorRegistry } from '@relevo/rpc/gen/client/mirrors';
 import {
   RemoteRegistryError,
   fetchSchemaIds,
-  readRegistry,
+  readRemoteSchemaRegistry,
   shadowedSubjects,
-  versionText,
+  subjectVersionText,
 } from '@relevo/schema/remote-registry';
-import type { GetJson, RemoteRegistry, RemoteVersion } from '@relevo/schema/remote-registry';
+import type { GetJson, RemoteRegistry, RemoteSchemaVersion } from '@relevo/schema/remote-registry';
 import type {
-  Access,
+  MirrorAccessControl,
   MirrorCallerFactory,
   MirrorControllerCalls,
   MetadataFreshness,
   SchemaParser,
 } from './broker-services.ts';
-import { abridgedList, mirrorCaller, formatFinding } from './copy-support.ts';
+import { abridgedList, mirrorCaller, formatMessageWithNames } from './copy-support.ts';
 import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
 import { otherTeamsResources } from './local-resources.ts';
-import { SourceError } from './source/source.ts';
+import { MirrorSourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
@@ -60,7 +60,7 @@ const TURN_GAP_FACTOR = 9;
 const ID_GAP = 1_000_000;
 const ID_GAPS_MAX = 64;
 const TOPIC_RESOURCE = 2;
-const NO_CHANGE: SubjectCopy = {
+const NO_CHANGE: MirroredSubjectCopy = {
   schema: undefined,
   version: 0,
   deleted: false,
@@ -69,11 +69,11 @@ const NO_CHANGE: SubjectCopy = {
 };
 
 export interface SchemaSyncDeps extends Pick<Ports, 'clock' | 'random'> {
-  readonly registryGet: RegistryGet | undefined;
+  readonly registryGet: SchemaRegistryHttpGet | undefined;
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
   readonly controller: MirrorControllerCalls;
-  readonly access: Access;
+  readonly access: MirrorAccessControl;
   readonly callerFor: MirrorCallerFactory;
   readonly schemaParser: SchemaParser;
   readonly threadBudget: ThreadBudget;
@@ -117,7 +117,7 @@ export class SchemaSync {
       return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
     }
     const remote = await this.#atAnyUrl(link.name, link.registry, (get) =>
-      readRegistry(get, () => true),
+      readRemoteSchemaRegistry(get, () => true),
     );
     const { warnings, blockers } = findingsOf(await this.#apply(link, remote, topics), topics);
     const last = highest(remote.versions.map(({ id }) => id));
@@ -127,11 +127,11 @@ export class SchemaSync {
       .filter(([, byContext]) => contexts.some((context) => byContext.has(context)))
       .filter(([id]) => id > last && id < last + ID_GAP);
     const more = [
-      ...formatFinding(
+      ...formatMessageWithNames(
         'the mirror stops when the source uses one of these schema ids, which are taken here',
         taken.map(([id]) => String(id)),
       ),
-      ...formatFinding('these parts of the registry are not copied', remote.unsupported),
+      ...formatMessageWithNames('these parts of the registry are not copied', remote.unsupported),
       ...abridgedList(shadowedSubjects(remote.versions)),
     ];
     return { warnings: [...warnings, ...more], blockers };
@@ -144,7 +144,7 @@ export class SchemaSync {
   async copy(link: MirrorLink): Promise<string[]> {
     const image = this.#deps.image();
     // A new feature level may allow schemas that could not be copied before.
-    const changeId = `${image.mirrors.get(link.name)?.changeId} ${levelOf(image.features, METADATA_VERSION)}`;
+    const changeId = `${image.mirrors.get(link.name)?.changeId} ${finalizedFeatureLevel(image.features, METADATA_VERSION)}`;
     const last = this.#progress.get(link.name);
     const progress: Progress =
       last?.changeId === changeId ? last : { changeId, subjects: new Map(), nextTurnMs: 0 };
@@ -154,21 +154,23 @@ export class SchemaSync {
     // The mirror does not copy schemas. If it did earlier, remove its name from the subjects that
     // it copied.
     else
-      for (const subject of subjectNames(image).filter((one) => mirrorOf(image, one) === link.name))
+      for (const subject of subjectNames(image).filter(
+        (one) => mirrorOfSubject(image, one) === link.name,
+      ))
         await this.#commit(link, subject, {
           ...NO_CHANGE,
-          settings: new Map([[COPIED_BY_SETTING, '']]),
+          settings: new Map([[SUBJECT_MIRROR_SETTING, '']]),
         });
     const { warnings, blockers } = findingsOf(
       [...progress.subjects.values()].flatMap(({ problems }) => problems),
       new Set(
         topicsOfMirror(image, link.name)
-          .filter(followsSource)
+          .filter(isTopicStillMirrored)
           .map(({ name }) => name)
           .filter(link.selectsTopic),
       ),
     );
-    if (blockers.length > 0) throw new SourceError(blockers.join('; '));
+    if (blockers.length > 0) throw new MirrorSourceError(blockers.join('; '));
     return [...warnings];
   }
 
@@ -196,11 +198,11 @@ export class SchemaSync {
         this.#lastUrls.set(mirror, url);
         return result;
       } catch (error) {
-        if (!(error instanceof SourceError)) throw error;
+        if (!(error instanceof MirrorSourceError)) throw error;
         failures.push(error.message);
       }
     }
-    throw new SourceError(failures.join('; '));
+    throw new MirrorSourceError(failures.join('; '));
   }
 
   async #round(link: MirrorLink, get: GetJson, progress: Progress): Promise<void> {
@@ -225,7 +227,10 @@ export class SchemaSync {
       ...[...subjects.keys()].slice(0, isTurn ? SUBJECTS_PER_TURN : 0),
     ]);
     if (isTurn || due.size > 0 || index === undefined) {
-      const remote = await readRegistry(get, (subject) => due.has(subject) || !index?.has(subject));
+      const remote = await readRemoteSchemaRegistry(
+        get,
+        (subject) => due.has(subject) || !index?.has(subject),
+      );
       const problems = await this.#apply(link, remote);
       for (const subject of [...due, ...remote.subjects.keys()]) {
         const own = problems.filter((one) => one.subject === subject);
@@ -260,8 +265,8 @@ export class SchemaSync {
     let state = image();
     const { ownsSubject } = await otherTeamsResources(state, link, planned);
     const problems: Problem[] = [];
-    const changes: [string, SubjectCopy][] = [];
-    const plan = (subject: string, part: Partial<SubjectCopy>): void => {
+    const changes: [string, MirroredSubjectCopy][] = [];
+    const plan = (subject: string, part: Partial<MirroredSubjectCopy>): void => {
       const value = { ...NO_CHANGE, ...part };
       const { records } = planSchemaChange(state, { subject, change: { case: 'copy', value } });
       if (records.length === 0) return;
@@ -271,7 +276,7 @@ export class SchemaSync {
         problems.push({ subject, isClash: false, isKept: true, text });
         return;
       }
-      state = replay(state, records, state).image;
+      state = replayMetadataRecords(state, records, state).image;
       changes.push([subject, value]);
     };
     // Move this cluster's next schema id far above the source's ids, so that schemas registered
@@ -294,23 +299,24 @@ export class SchemaSync {
           const settings = changedSettings(state, link, remote, subject);
           plan(subject, { version, deleted, schema, settings });
           if (schema?.unchecked) {
-            const text = `schema ${versionText(one)} is copied unchecked: ${schema.unchecked}`;
+            const text = `schema ${subjectVersionText(one)} is copied unchecked: ${schema.unchecked}`;
             problems.push({ subject, isClash: false, text });
           }
         });
       } catch (error) {
         if (!(error instanceof ApiError)) throw error;
         const isClash =
-          schemasNamed(state, id, contextOf(subject)).length > 0 ||
+          schemasByIdOrDigest(state, id, schemaContextOfSubject(subject)).length > 0 ||
           error.code === 'POLICY_VIOLATION';
         // Schema contexts need all nodes upgraded. Until then, warn of such a schema but keep
         // mirroring.
-        const isEarly = error.code === 'UNSUPPORTED_VERSION' && contextOf(subject) !== '';
+        const isEarly =
+          error.code === 'UNSUPPORTED_VERSION' && schemaContextOfSubject(subject) !== '';
         problems.push({
           ...(!isEarly && { topic: unqualifiedSubject(subject).replace(/-[^-]+$/, '') }),
           subject,
           isClash,
-          text: `schema ${versionText(one)} cannot be copied: ${error.message}`,
+          text: `schema ${subjectVersionText(one)} cannot be copied: ${error.message}`,
         });
       }
     }
@@ -318,7 +324,7 @@ export class SchemaSync {
     return problems;
   }
 
-  #parse(state: ClusterImage, remote: RemoteVersion): SubjectCopy['schema'] {
+  #parse(state: ClusterImage, remote: RemoteSchemaVersion): MirroredSubjectCopy['schema'] {
     const { subject, id, version } = remote;
     this.#deps.schemaParser.checkSubject(subject);
     if (Math.min(id, version) < 1 || Math.max(id, version) > SCHEMA_ID_MAX)
@@ -326,7 +332,7 @@ export class SchemaSync {
     return this.#deps.schemaParser.parse(state, remote);
   }
 
-  async #commit(link: MirrorLink, subject: string, value: SubjectCopy): Promise<void> {
+  async #commit(link: MirrorLink, subject: string, value: MirroredSubjectCopy): Promise<void> {
     const { controller, access, callerFor } = this.#deps;
     const outcome = controller
       .alterSchemas({ subject, change: { case: 'copy', value } })
@@ -349,7 +355,7 @@ export class SchemaSync {
   #client({ url, tls, authorization }: MirrorRegistry): GetJson {
     const { registryGet } = this.#deps;
     if (registryGet === undefined)
-      throw new SourceError('this broker cannot read other registries');
+      throw new MirrorSourceError('this broker cannot read other registries');
     if (!/^https?:\/\/[^@?#]+$/i.test(url) || !URL.canParse(url))
       throw new ApiError(
         'INVALID_REQUEST',
@@ -369,7 +375,7 @@ export class SchemaSync {
         );
       } catch (error) {
         const why = error instanceof SyntaxError ? 'the answer is not JSON' : messageOf(error);
-        throw new SourceError(`cannot read the registry at ${origin}${path}: ${why}`);
+        throw new MirrorSourceError(`cannot read the registry at ${origin}${path}: ${why}`);
       }
     };
   }
@@ -387,16 +393,16 @@ function changedSettings(
   subject: string,
 ): Map<string, string> {
   const changed = new Map<string, string>();
-  if (!isFollowed(state, subject) && mirrorOf(state, subject) !== link.name)
-    changed.set(COPIED_BY_SETTING, link.name);
+  if (!isFollowed(state, subject) && mirrorOfSubject(state, subject) !== link.name)
+    changed.set(SUBJECT_MIRROR_SETTING, link.name);
   for (const name of ['compatibility', 'normalize'] as const) {
     const known: readonly string[] = SUBJECT_SETTINGS[name];
     const value =
       subjects.get(subject)?.[name] ||
-      defaults.get(contextOf(subject))?.[name] ||
+      defaults.get(schemaContextOfSubject(subject))?.[name] ||
       SUBJECT_SETTINGS[name][0];
     if (!known.includes(value)) throw invalidSchema(`its ${name} level is unknown`);
-    if (value !== settingsOf(state, subject)[name]) changed.set(name, value);
+    if (value !== subjectSettingsOf(state, subject)[name]) changed.set(name, value);
   }
   return changed;
 }
@@ -420,7 +426,7 @@ async function hasRegistry(
 }
 
 const isFollowed = (state: ClusterImage, subject: string): boolean =>
-  topicsOfMirror(state, mirrorOf(state, subject)).some(followsSource);
+  topicsOfMirror(state, mirrorOfSubject(state, subject)).some(isTopicStillMirrored);
 
 const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.max(a, b), 0);
 
@@ -438,6 +444,6 @@ function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): 
 
 function asSourceError(error: unknown): never {
   throw error instanceof RemoteRegistryError
-    ? new SourceError(`${error.message}: check the URL of the registry`)
+    ? new MirrorSourceError(`${error.message}: check the URL of the registry`)
     : error;
 }

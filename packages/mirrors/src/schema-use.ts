@@ -1,6 +1,6 @@
 /** Finds the records that name a schema, in their data or in a header. */
 import { BatchError } from '@relevo/record/batch-error';
-import { baseOffsetAt, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import { baseOffsetAt, readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
@@ -16,7 +16,7 @@ export async function firstOffsetNeedingSchema(
   batches: Uint8Array,
   codecs: CompressionCodecs,
 ): Promise<number> {
-  for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {
+  for (let at = 0; at < batches.length; at += batchSizeAt(batches, at)) {
     try {
       if (readBatchHeader(batches, at).isControl) continue;
       const record = await openRecordCursor(batches, at, codecs, DECOMPRESSED_BYTES_MAX);

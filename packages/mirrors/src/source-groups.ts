@@ -15,10 +15,10 @@ import {
   offsetFetchRequestGroup,
   offsetFetchRequest,
 } from '@relevo/kafka-protocol/gen/offset-fetch-request';
-import { groupBy, tryEach } from './copy-support.ts';
+import { groupBy, runAllCollectingApiErrors } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { isPermanentOffset } from './permanent-offsets.ts';
-import { SourceError } from './source/source.ts';
+import { MirrorSourceError } from './source/source.ts';
 
 const GROUPS_PER_FETCH = 200;
 /** The first version of OffsetFetch that accepts several groups. */
@@ -54,17 +54,17 @@ interface SourceOffset {
  * Lists the source's groups that the mirror selects. No broker lists a group while its coordinator
  * moves or is down, so the `expected` groups are also looked up by name.
  */
-export async function listGroups(
+export async function listSourceGroups(
   { source, selectsGroup }: MirrorLink,
   failures: string[],
   expected: readonly string[] = [],
 ): Promise<ListedGroup[]> {
   const listed = new Map<string, ListedGroup>();
   const before = await source.metadata([GROUPS_TOPIC]);
-  await tryEach(before.nodes, failures, async (node) => {
+  await runAllCollectingApiErrors(before.nodes, failures, async (node) => {
     const { errorCode, groups } = await source.call(node, ListGroupsApi, () => listGroupsRequest());
     if (errorCode !== 0)
-      throw new SourceError(sourceRefusalMessage(`the groups of broker ${node}`, errorCode));
+      throw new MirrorSourceError(sourceRefusalMessage(`the groups of broker ${node}`, errorCode));
     for (const { groupId: group, groupState, protocolType } of groups) {
       const hasMembers = !['Empty', 'Dead'].includes(groupState);
       listed.set(group, { group, node, hasMembers, isShare: protocolType === 'share' });
@@ -98,7 +98,7 @@ export async function listGroups(
  * Returns those of the named groups that the mirror's user may not describe. ListGroups omits them
  * silently, but any broker refuses DescribeGroups for them, even if they do not exist.
  */
-export async function deniedGroups(
+export async function deniedSourceGroups(
   { source }: MirrorLink,
   names: readonly string[],
 ): Promise<string[]> {
@@ -115,7 +115,7 @@ export async function deniedGroups(
  * offsets are fetched for the last time. If an open transaction is updating an offset in one of
  * those, that is added to `failures`, because no later call would copy the update.
  */
-export async function fetchOffsets(
+export async function fetchSourceGroupOffsets(
   { source }: MirrorLink,
   listed: readonly ListedGroup[],
   failures: string[],
@@ -124,7 +124,7 @@ export async function fetchOffsets(
 ): Promise<SourceGroup[]> {
   const found: SourceGroup[] = [];
   const consumers = listed.filter(({ isShare }) => !isShare);
-  await tryEach(
+  await runAllCollectingApiErrors(
     groupBy(consumers, ({ node }) => node),
     failures,
     async ([node, waiting]) => {

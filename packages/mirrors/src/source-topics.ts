@@ -1,16 +1,19 @@
 /** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
+import {
+  MIRROR_COPIED_TOPIC_SETTINGS,
+  MIRROR_PINNED_TOPIC_SETTINGS,
+} from '@relevo/controller/mirrors/mirror-rules';
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/settings/topic-config';
-import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
+import { TOPIC_FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
 import { withRetryAdvice } from '@relevo/domain/transient-errors';
-import { CONTEXT_SETTING, parseContextSetting } from '@relevo/domain/schema-contexts';
+import { SCHEMA_CONTEXT_SETTING, parseSchemaContextSetting } from '@relevo/domain/schema-contexts';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { MirrorLink } from './mirror-link.ts';
-import { SourceError } from './source/source.ts';
+import { MirrorSourceError } from './source/source.ts';
 import type {
   SourceCluster,
   SourceOffsetKind,
@@ -43,7 +46,7 @@ export interface SourceTopicSettings {
   readonly lacksContext?: boolean;
 }
 
-export const selectedTopics = (
+export const topicsSelectedByMirror = (
   { selectsTopic }: MirrorLink,
   { topics }: SourceMetadata,
 ): SourceTopic[] =>
@@ -54,7 +57,7 @@ export const selectedTopics = (
 /**
  * Says why a topic of the source cannot be copied, or returns undefined if it exists with this id.
  */
-export function unusableTopicReason(
+export function unmirrorableTopicReason(
   topic: SourceTopic | undefined,
   id: string | undefined,
 ): string | undefined {
@@ -116,7 +119,7 @@ export async function readSourceTopicSettings(
       code === 'TOPIC_AUTHORIZATION_FAILED'
         ? ": give the mirror's user the right DescribeConfigs on it"
         : '';
-    throw new SourceError(
+    throw new MirrorSourceError(
       withRetryAdvice(
         code,
         `the source does not tell the settings of topic "${topic}" (${code})${advice}`,
@@ -131,19 +134,20 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceTopic
   const sources = new Map(configs.map(({ name, configSource }) => [name, configSource]));
   const values = inOwnTerms(configs);
   for (const [name, value] of values) {
-    const isPinned = PINNED_SETTINGS.includes(name);
+    const isPinned = MIRROR_PINNED_TOPIC_SETTINGS.includes(name);
     const configSource = sources.get(name) ?? BUILT_IN;
     if (configSource === BUILT_IN && !isPinned && isOwnDefault(name, value)) continue;
     try {
-      if (FOLLOWED_SETTINGS.includes(name)) config.set(name, checkTopicSetting(name, value));
+      if (MIRROR_COPIED_TOPIC_SETTINGS.includes(name))
+        config.set(name, checkTopicSetting(name, value));
       // Copy the topic's schema registry context only if the source sets one. Kafka has no such
       // topic setting, so a value that a user has set on the copy must not be overwritten.
-      else if (name === CONTEXT_SETTING && parseContextSetting(value) !== undefined)
+      else if (name === SCHEMA_CONTEXT_SETTING && parseSchemaContextSetting(value) !== undefined)
         config.set(name, checkTopicSetting(name, value));
       else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);
     } catch (error) {
       if (isPinned)
-        throw new SourceError(`topic "${resourceName}" at the source: ${messageOf(error)}`);
+        throw new MirrorSourceError(`topic "${resourceName}" at the source: ${messageOf(error)}`);
       dropped.push(`${name}=${value}`);
     }
   }
@@ -165,7 +169,7 @@ function inOwnTerms(configs: DescribeConfigsResult['configs']): Map<string, stri
   for (const name of ['message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'])
     if ((values.get(name) ?? UNLIMITED) === UNLIMITED)
       values.set(name, values.get(TIMESTAMP_DIFFERENCE) ?? UNLIMITED);
-  for (const name of [TIMESTAMP_DIFFERENCE, FROZEN_SETTING]) values.delete(name);
+  for (const name of [TIMESTAMP_DIFFERENCE, TOPIC_FROZEN_SETTING]) values.delete(name);
   return values;
 }
 

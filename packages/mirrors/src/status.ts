@@ -1,9 +1,13 @@
 /** Puts the status of a mirror together from the metadata and from what the brokers report. */
 import { NO_BROKER } from '@relevo/base/ids';
-import { isNeverLed } from '@relevo/controller/image';
+import { hasNeverHadLeader } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
-import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import {
+  checkpointOf,
+  isTopicStillMirrored,
+  topicsOfMirror,
+} from '@relevo/controller/parts/mirrors';
 import type {
   MirrorCheckpoint,
   MirrorEntry,
@@ -18,11 +22,11 @@ import type {
   MirrorHandover,
 } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { abridgedList, formatFinding } from './copy-support.ts';
+import { abridgedList, formatMessageWithNames } from './copy-support.ts';
 import { formatOffsetCount } from './leftovers.ts';
-import { isPaused, resyncAdvice } from './mirror-link.ts';
+import { isTopicMirroringPaused, mirrorResyncAdvice } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { decodeMirrorDefinition, redactedDefinition } from './mirror-definitions.ts';
+import { decodeMirrorDefinition, redactedMirrorDefinition } from './mirror-definitions.ts';
 
 export interface MirrorClusterProgress {
   readonly reports: readonly MirrorProgress[];
@@ -75,7 +79,7 @@ export function mirrorStatus(
     lag,
     topics,
     moment: momentOf(image, link),
-    definition: redactedDefinition(decodeMirrorDefinition(mirror)),
+    definition: redactedMirrorDefinition(decodeMirrorDefinition(mirror)),
     problems: [
       ...reports.flatMap(({ problems }) => problems),
       ...[...stranded].map(
@@ -89,11 +93,11 @@ export function mirrorStatus(
       // A group that still has members in the source cluster causes only a warning, because a
       // stopped consumer remains a member until its session times out.
       ...abridgedList(reports.flatMap(({ lingeringGroups }) => lingeringGroups)),
-      ...formatFinding(
+      ...formatMessageWithNames(
         'these topics are no longer selected, so a failover keeps their old copies, which do not fit its moment',
         open.map((one) => one.name).filter((topic) => !link.selectsTopic(topic)),
       ),
-      ...formatFinding('the lag includes partitions that have no copy here yet, in', [
+      ...formatMessageWithNames('the lag includes partitions that have no copy here yet, in', [
         ...waiting.keys(),
       ]),
     ],
@@ -120,7 +124,7 @@ function topicStatus(
       ...partitionStatus(entry, checkpoint, partitionAt(topicId, partition)),
     };
     const isOffline =
-      placement.leader === NO_BROKER && !isNeverLed(placement) && phase !== 'promoted';
+      placement.leader === NO_BROKER && !hasNeverHadLeader(placement) && phase !== 'promoted';
     return [
       isOffline
         ? { ...status, problem: markTransient(`it has no leader here: ${whyNoLeader(placement)}`) }
@@ -131,7 +135,7 @@ function topicStatus(
   const failing = stopped ?? partitions.find(({ problem }) => problem !== '');
   let state: string = phase === 'sealing' || phase === 'rewinding' ? 'promoting' : phase;
   if (phase === 'mirroring' && stopped) state = 'stopped';
-  else if (phase === 'mirroring' && isPaused(image, link, name)) state = 'paused';
+  else if (phase === 'mirroring' && isTopicMirroringPaused(image, link, name)) state = 'paused';
   const problem = failing ? `partition ${failing.partition}: ${failing.problem}` : entry.problem;
   return {
     name,
@@ -150,7 +154,8 @@ function momentOf(
 ): FailoverMoment | undefined {
   const { timeMs = -1 } = image.mirrorMoments.get(mirror) ?? {};
   const topics = topicsOfMirror(image, mirror).filter(
-    (one) => followsSource(one) && selectsTopic(one.name) && image.topicsById.has(one.topicId),
+    (one) =>
+      isTopicStillMirrored(one) && selectsTopic(one.name) && image.topicsById.has(one.topicId),
   );
   return timeMs < 0
     ? undefined
@@ -184,7 +189,7 @@ function partitionStatus(
     aborted,
     isStopped,
     lag: partitionLag({ endOffset, sourceEndOffset }, checkpoint),
-    problem: isStopped ? resyncAdvice(mirror, stopReason) : failure,
+    problem: isStopped ? mirrorResyncAdvice(mirror, stopReason) : failure,
   };
 }
 

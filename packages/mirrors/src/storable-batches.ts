@@ -7,7 +7,7 @@
 import { ByteReader, ByteWriter, BytesError, concatBytes, varlongSize } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import { withRecords } from '@relevo/log/compaction/compacted-batch';
+import { batchWithSurvivingRecords } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
 import * as layout from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
@@ -39,10 +39,10 @@ export async function rewriteUnstorableBatches(
     for (
       let at = 0;
       batches[at + layout.MAGIC_AT] === layout.MAGIC;
-      at += layout.sizeInBytesAt(batches, at)
+      at += layout.batchSizeAt(batches, at)
     ) {
       if (layout.isHeaderTimestamp(int64At(batches, at + layout.BASE_TIMESTAMP_AT))) continue;
-      const batch = batches.subarray(at, at + layout.sizeInBytesAt(batches, at));
+      const batch = batches.subarray(at, at + layout.batchSizeAt(batches, at));
       try {
         parts.push(batches.subarray(from, at), await rebased(batch, steps, deps));
         from = at + batch.length;
@@ -90,7 +90,7 @@ async function rebased(
   const records = writer.written().subarray(head.length);
   const packed = compression === 'none' ? undefined : await codecs.compress(compression, records);
   const left = { batch: writer.written(), count: recordCount, deleteHorizonMs: undefined };
-  return withRecords(head, { kind: 'some', maxTimestamp, ...left }, crc32c, packed);
+  return batchWithSurvivingRecords(head, { kind: 'some', maxTimestamp, ...left }, crc32c, packed);
 }
 
 function bigVarlong(reader: ByteReader): bigint {

@@ -3,11 +3,11 @@
  * topic may read `TOPIC-key` and `TOPIC-value` in its context, so it must not be another team's.
  */
 import type { ClusterImage } from '@relevo/controller/image';
-import { forbiddenContexts, contextOfTopic } from '@relevo/controller/schemas/contexts';
+import { forbiddenSchemaContexts, schemaContextOfTopic } from '@relevo/controller/schemas/contexts';
 import { hasSubject } from '@relevo/controller/schemas/lookups';
-import { CONTEXT_SETTING, parseContextSetting } from '@relevo/domain/schema-contexts';
+import { SCHEMA_CONTEXT_SETTING, parseSchemaContextSetting } from '@relevo/domain/schema-contexts';
 import type { LocalAcls } from './broker-services.ts';
-import { formatFinding } from './copy-support.ts';
+import { formatMessageWithNames } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { otherTeamsResources } from './local-resources.ts';
 import { readSourceTopicSettings } from './source-topics.ts';
@@ -37,10 +37,10 @@ export async function settingsForMirroredTopics(
   return (topic) => {
     const theirs = settings(topic);
     const config = new Map(theirs.config);
-    const context = parseContextSetting(config.get(CONTEXT_SETTING));
-    if (!context || context === contextOfTopic(image(), topic)) return theirs;
-    if (!forbiddenContexts(image(), topic, isMirrored).has(context)) return theirs;
-    config.delete(CONTEXT_SETTING);
+    const context = parseSchemaContextSetting(config.get(SCHEMA_CONTEXT_SETTING));
+    if (!context || context === schemaContextOfTopic(image(), topic)) return theirs;
+    if (!forbiddenSchemaContexts(image(), topic, isMirrored).has(context)) return theirs;
+    config.delete(SCHEMA_CONTEXT_SETTING);
     return { ...theirs, config, lacksContext: true };
   };
 }
@@ -53,8 +53,8 @@ export async function schemaContextWarnings(
 ): Promise<string[]> {
   if (!deps.acls.isEnforced()) return [];
   const settings = await settingsForMirroredTopics(deps, link, topics);
-  return formatFinding(
-    `these topics do not get the source's schema context while it belongs to this cluster's own subjects; if they may use it, set ${CONTEXT_SETTING} here`,
+  return formatMessageWithNames(
+    `these topics do not get the source's schema context while it belongs to this cluster's own subjects; if they may use it, set ${SCHEMA_CONTEXT_SETTING} here`,
     topics.flatMap(({ name, error }) =>
       error === 'NONE' && settings(name).lacksContext ? name : [],
     ),

@@ -18,13 +18,13 @@ import { verifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type { VerifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type { PartitionFetchResult, LeaderCalls, LogOffsets } from './broker-services.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
-import type { LogDifference, ComparisonSide } from './comparison/compare-logs.ts';
+import type { LogDifference, LogComparisonSide } from './comparison/compare-logs.ts';
 import type { ComparedLog, LogCursorDeps } from './comparison/log-cursor.ts';
 import { formatOffsetCount } from './leftovers.ts';
-import { isPaused, haltReason } from './mirror-link.ts';
+import { isTopicMirroringPaused, mirroringHaltReason } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
-import { fetchSourceOffsets, selectedTopics } from './source-topics.ts';
-import { SourceError } from './source/source.ts';
+import { fetchSourceOffsets, topicsSelectedByMirror } from './source-topics.ts';
+import { MirrorSourceError } from './source/source.ts';
 import type { SourcePartition, SourceFetchResult, SourceTopic } from './source/source.ts';
 import { rewriteUnstorableBatches } from './storable-batches.ts';
 import type { BatchRewriteDeps } from './storable-batches.ts';
@@ -84,7 +84,7 @@ interface Task {
   /**
    * The first fetch response from the source and from the copy, at the start of the compared range.
    */
-  fetched: Partial<Record<ComparisonSide, SourceFetchResult | PartitionFetchResult | undefined>>;
+  fetched: Partial<Record<LogComparisonSide, SourceFetchResult | PartitionFetchResult | undefined>>;
 }
 
 class MirrorVerification {
@@ -140,7 +140,7 @@ class MirrorVerification {
     const more = unknown.length > 1 ? ` and ${unknown.length - 1} more` : '';
     const advice =
       'verify when the mirror has no lag and before its promotion, or resync the topic';
-    throw new SourceError(
+    throw new MirrorSourceError(
       `cannot tell whether both sides are equal in ${unknown[0]}${more}: ${advice}`,
     );
   }
@@ -153,7 +153,7 @@ class MirrorVerification {
   async #neverCopied(): Promise<string[]> {
     const link = this.#link;
     const known = new Set(topicsOfMirror(this.#deps.image(), link.name).map(({ name }) => name));
-    const selected = selectedTopics(link, await link.source.metadata());
+    const selected = topicsSelectedByMirror(link, await link.source.metadata());
     const lacking = selected.filter(({ name }) => !known.has(name));
     if (!this.#deps.image().mirrors.get(link.name)?.isClosed)
       return lacking.map(({ name }) => name);
@@ -170,7 +170,7 @@ class MirrorVerification {
       return `${text}, stranded at the source by the promotion or failover`;
     const isStopped = checkpointOf(image, entry.topicId, partition).stopReason !== '';
     return isStopped || !link.selectsTopic(entry.name)
-      ? `${text}: ${haltReason(image, link, entry)}`
+      ? `${text}: ${mirroringHaltReason(image, link, entry)}`
       : '';
   }
 
@@ -209,7 +209,8 @@ class MirrorVerification {
       // If the source's log starts after the copy's end offset, the records in between seem lost.
       // But that end offset was read earlier, so this is certain only if mirroring is paused or has
       // ended.
-      const standsStill = entry.phase === 'promoted' || isPaused(image, this.#link, entry.name);
+      const standsStill =
+        entry.phase === 'promoted' || isTopicMirroringPaused(image, this.#link, entry.name);
       const maySkip =
         copiedFrom < 0 || copiedFrom >= start || this.#link.followsLogStart(entry.name);
       if (finalOffset >= 0) report.endOffset = Math.min(report.endOffset, finalOffset);
@@ -261,9 +262,9 @@ class MirrorVerification {
     return { kind: 'unknown', text: 'its records are removed faster than they are compared' };
   }
 
-  #logOf(side: ComparisonSide, task: Task): ComparedLog {
+  #logOf(side: LogComparisonSide, task: Task): ComparedLog {
     const read = async (offset: number): Promise<Uint8Array> => {
-      const batchesOf = (answer: Task['fetched'][ComparisonSide]): Uint8Array | undefined =>
+      const batchesOf = (answer: Task['fetched'][LogComparisonSide]): Uint8Array | undefined =>
         answer?.kind === 'records' && (endOffsetOf(answer.batches) ?? 0) > offset
           ? answer.batches
           : undefined;
@@ -275,7 +276,8 @@ class MirrorVerification {
       if (answer?.kind === 'refused')
         throw new ApiError(answer.code, `${where}: ${answer.message || answer.code}`);
       return (
-        batchesOf(answer) ?? Promise.reject(new SourceError(`a read at ${where} gives no records`))
+        batchesOf(answer) ??
+        Promise.reject(new MirrorSourceError(`a read at ${where} gives no records`))
       );
     };
     return {
@@ -285,7 +287,7 @@ class MirrorVerification {
     };
   }
 
-  async #fetch(side: ComparisonSide, tasks: readonly Task[], from?: number): Promise<void> {
+  async #fetch(side: LogComparisonSide, tasks: readonly Task[], from?: number): Promise<void> {
     const { clock, timers, leaders, image } = this.#deps;
     const rate = this.#link.options.bytesPerSecond || Infinity;
     const maxBytes = Math.min(READ_BYTES, rate);
@@ -342,7 +344,7 @@ class MirrorVerification {
   }
 
   #offsets(
-    side: ComparisonSide,
+    side: LogComparisonSide,
     tasks: readonly Task[],
     which: 'earliest' | 'latest',
   ): Promise<number[]> {
@@ -359,7 +361,7 @@ class MirrorVerification {
   #partitionOf({ entry, report }: Task): SourcePartition {
     const found = this.#atSource.get(entry.name)?.partitions[report.partition];
     if (found?.topicId === entry.sourceTopicId) return found;
-    throw new SourceError(`the source no longer has topic "${entry.name}"`);
+    throw new MirrorSourceError(`the source no longer has topic "${entry.name}"`);
   }
 
   async #refresh(topics: readonly MirroredTopic[]): Promise<void> {
@@ -368,7 +370,7 @@ class MirrorVerification {
     for (const name of names) {
       const topic = metadata.topics.get(name);
       if (topic?.partitions.length === 0 && topic.error !== 'UNKNOWN_TOPIC_OR_PARTITION')
-        throw new SourceError(`the source does not describe topic "${name}": ${topic.error}`);
+        throw new MirrorSourceError(`the source does not describe topic "${name}": ${topic.error}`);
       this.#atSource.set(name, topic);
     }
   }
@@ -393,14 +395,16 @@ class MirrorVerification {
         if (isOutOfRange(error) || error instanceof BatchError) throw error;
         endMs ??= clock.monotonicMs() + retryMs;
         const isFinal =
-          error instanceof ApiError && !error.retriable && !(error instanceof SourceError);
+          error instanceof ApiError && !error.retriable && !(error instanceof MirrorSourceError);
         const what = tasks.length === 1 ? tasks.map(nameOf).join() : 'the mirror';
         if (isFinal || clock.monotonicMs() >= endMs)
-          throw new SourceError(`cannot verify ${what}: ${messageOf(error)}`, { cause: error });
+          throw new MirrorSourceError(`cannot verify ${what}: ${messageOf(error)}`, {
+            cause: error,
+          });
         await sleepOrYield(timers, backoffMs(FAILOVER_RETRY, attempt, random));
       }
     }
-    throw new SourceError('the verification was stopped');
+    throw new MirrorSourceError('the verification was stopped');
   }
 }
 

@@ -14,8 +14,8 @@ import { signForMsk } from '@relevo/runtime/msk-signer';
 import { World } from '@relevo/simulation/world';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { AclSync } from '#compiled/acl-sync';
-import { redactedDefinition } from '#compiled/mirror-definitions';
-import { KafkaSource } from '#compiled/source/kafka-source';
+import { redactedMirrorDefinition } from '#compiled/mirror-definitions';
+import { KafkaMirrorSource } from '#compiled/source/kafka-source';
 
 const ORDERS = { topic: 'orders', topicId: 'AAAAAAAAAAAAAAAAAAAABA', leader: 1, leaderEpoch: 7 };
 const LIMITS = { maxWaitMs: 500, maxBytes: 1000, partitionMaxBytes: 1000 };
@@ -81,7 +81,7 @@ class Peer {
 
 function scenario(
   name: string,
-  run: (peer: Peer, source: KafkaSource, ports: Ports) => Promise<void>,
+  run: (peer: Peer, source: KafkaMirrorSource, ports: Ports) => Promise<void>,
   settings: Partial<MirrorSource> = {},
 ): void {
   test(name, async () => {
@@ -97,12 +97,12 @@ function scenario(
         return { onBytes: (bytes) => reader.push(bytes), onEnd: () => undefined };
       });
       const all = mirrorSource({ bootstrap: ['kafka:9092'], ...settings });
-      await run(peer, new KafkaSource(all, ports, 'old'), ports);
+      await run(peer, new KafkaMirrorSource(all, ports, 'old'), ports);
     });
   });
 }
 
-const read = (source: KafkaSource, partitions = [0]) =>
+const read = (source: KafkaMirrorSource, partitions = [0]) =>
   source.fetch(
     1,
     partitions.map((partition) => ({ ...ORDERS, partition, offset: 9, lastEpoch: 5 })),
@@ -270,7 +270,7 @@ scenario(
       tokenUrl: 'https://login',
       extensions: ['a=1', 'b=2'],
     };
-    const source = new KafkaSource(mirrorSource({ bootstrap: ['kafka:9092'], ...login }), {
+    const source = new KafkaMirrorSource(mirrorSource({ bootstrap: ['kafka:9092'], ...login }), {
       ...ports,
       sourceLogins: { postForm, signForMsk },
     });
@@ -308,7 +308,7 @@ const mskSource = (
   settings: Partial<MirrorSource>,
   awsIdentityHosts: string[] = [],
 ) =>
-  new KafkaSource(
+  new KafkaMirrorSource(
     mirrorSource({
       bootstrap: [`${SIGNED.host}:9098`],
       mechanism: 'AWS_MSK_IAM',
@@ -336,13 +336,13 @@ scenario("a login with keys has the signature of Amazon's library", async (peer,
     version: '2020_10_22',
     'user-agent': 'relevo',
   });
-  expect(redactedDefinition(mirrorDefinition({ source: mirrorSource(KEYS) })).source).toMatchObject(
-    {
-      password: '',
-      awsSessionToken: '',
-      isRedacted: true,
-    },
-  );
+  expect(
+    redactedMirrorDefinition(mirrorDefinition({ source: mirrorSource(KEYS) })).source,
+  ).toMatchObject({
+    password: '',
+    awsSessionToken: '',
+    isRedacted: true,
+  });
 });
 
 scenario("only listed and verified hosts get the brokers' own identity", async (peer, _, ports) => {

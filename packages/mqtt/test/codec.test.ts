@@ -1,8 +1,8 @@
 /** The codec against mqtt-packet, and the framing. */
-import { decodePacket, decodeConnect } from '#compiled/door/decode';
+import { decodePacket, decodeMqttConnect } from '#compiled/door/decode';
 import { PacketEncoder } from '#compiled/door/encode';
 import { PacketFramer } from '#compiled/door/framer';
-import { WriteBatch } from '#compiled/door/write-batch';
+import { SocketWriteBatch } from '#compiled/door/write-batch';
 import fc from 'fast-check';
 import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
@@ -69,7 +69,7 @@ test('a message and a will are read as mqtt-packet has written them', () => {
       expect(packet.packetId).toBe(message.qos === 0 ? 0 : id);
       const will = theirs(message);
       will.properties.willDelayInterval = id;
-      const connect = decodeConnect(
+      const connect = decodeMqttConnect(
         generate({ cmd: 'connect', ...V5, clientId: 'c', username: 'u', keepalive: id, will }),
         () => undefined,
       );
@@ -98,7 +98,7 @@ test('each receiver of one message gets the bytes that mqtt-packet writes for it
   );
   fc.assert(
     fc.property(messages, receivers, (message, all) => {
-      const batch = new WriteBatch();
+      const batch = new SocketWriteBatch();
       const expected = all.map((one) => {
         batch.addPublish(
           new PacketEncoder(one.version).publish({ ...one, message }),

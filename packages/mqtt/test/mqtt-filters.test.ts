@@ -1,8 +1,8 @@
 import {
-  filterCovers,
+  mqttFilterCovers,
   isMqttFilter,
-  filtersOverlap,
-  parseSubscription,
+  mqttFiltersOverlap,
+  parseMqttSubscription,
 } from '@relevo/domain/mqtt-names';
 import { TopicFilterTrie } from '#compiled/services/filter-tree';
 import { expect, test } from 'vitest';
@@ -32,13 +32,13 @@ test('filters match, cover and overlap as the sets of their names do', () => {
   const sets = filters.map((filter) => ({ filter, own: new Set(namesOf(filter)) }));
   for (const { filter, own } of sets) {
     expect(
-      names.filter((name) => filterCovers(filter, name)),
+      names.filter((name) => mqttFilterCovers(filter, name)),
       filter,
     ).toEqual([...own]);
     const wrong = sets.filter((other) => {
       const common = [...other.own].filter((name) => own.has(name)).length;
-      if (filterCovers(filter, other.filter) && common < other.own.size) return true;
-      return common > 0 && !filtersOverlap(filter, other.filter);
+      if (mqttFilterCovers(filter, other.filter) && common < other.own.size) return true;
+      return common > 0 && !mqttFiltersOverlap(filter, other.filter);
     });
     expect(
       wrong.map((other) => other.filter),
@@ -46,9 +46,9 @@ test('filters match, cover and overlap as the sets of their names do', () => {
     ).toEqual([]);
   }
   expect([
-    filtersOverlap('a/+', 'b/#'),
-    filtersOverlap('a/+', 'a'),
-    filtersOverlap('#', '$s/a'),
+    mqttFiltersOverlap('a/+', 'b/#'),
+    mqttFiltersOverlap('a/+', 'a'),
+    mqttFiltersOverlap('#', '$s/a'),
   ]).toEqual([false, false, false]);
 });
 
@@ -62,7 +62,7 @@ test('the tree finds each matching filter once, also after others were deleted',
       const found: string[] = [];
       tree.match(name, ({ filter }) => found.push(filter));
       const wanted = values.filter(
-        (value) => !deleted.includes(value) && filterCovers(value.filter, name),
+        (value) => !deleted.includes(value) && mqttFilterCovers(value.filter, name),
       );
       expect(found.toSorted(), name).toEqual(wanted.map(({ filter }) => filter).toSorted());
     }
@@ -81,4 +81,4 @@ test.for([
   '$share/g/',
   '$share//a',
   '$share/+/a',
-])('%j is no subscription', (text) => expect(parseSubscription(text)).toBeUndefined());
+])('%j is no subscription', (text) => expect(parseMqttSubscription(text)).toBeUndefined());

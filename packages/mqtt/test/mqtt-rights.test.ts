@@ -1,7 +1,11 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { replay } from '@relevo/controller/replay';
+import { replayMetadataRecords } from '@relevo/controller/replay';
 import { decideAlterSecurity } from '@relevo/controller/cluster/security-commands';
-import { aclOf, bindingOf, matchesAclFilter } from '@relevo/kafka-protocol/acl-bindings';
+import {
+  aclFromKafkaBinding,
+  kafkaAclBindingOf,
+  matchesAclFilter,
+} from '@relevo/kafka-protocol/acl-bindings';
 import { AccessControl } from '@relevo/services/core/access';
 import { AclAuthorizer } from '@relevo/services/security/acl-authorizer';
 import { aclRecord } from '@relevo/services/security/security-records';
@@ -32,7 +36,7 @@ function under(
   { isOpen = false, user = 'anna', clientId = 'pump', more = {} } = {},
 ) {
   const records = rules.split(' ').map((text) => rule(text, more));
-  const { image } = replay(EMPTY_IMAGE, records, { index: 1, term: 1 });
+  const { image } = replayMetadataRecords(EMPTY_IMAGE, records, { index: 1, term: 1 });
   const config = { 'super.users': 'User:root', 'allow.everyone.if.no.acl.found': isOpen };
   const access = new AccessControl(new AclAuthorizer(config, () => image));
   const rights = new MqttRights({ access });
@@ -127,7 +131,7 @@ test("Kafka's protocol neither matches nor makes them", () => {
     permissionType: 1,
   };
   expect(['a', '@a'].filter((text) => matchesAclFilter(any, rule(text)))).toEqual(['@a']);
-  expect(() => aclOf({ ...bindingOf(rule('a')), resourcePatternType: 3 })).toThrow(
-    'type of resource',
-  );
+  expect(() =>
+    aclFromKafkaBinding({ ...kafkaAclBindingOf(rule('a')), resourcePatternType: 3 }),
+  ).toThrow('type of resource');
 });

@@ -1,7 +1,7 @@
 import type { Cipher, ObjectStore } from '@relevo/base/object-store';
 import type { CertificateExpiry, Ports, TokenVerifier } from '@relevo/base/ports';
-import type { RegistryGet } from '@relevo/domain/registry-get';
-import type { SourceLogins } from '@relevo/domain/source-logins';
+import type { SchemaRegistryHttpGet } from '@relevo/domain/registry-get';
+import type { MirrorSourceLogins } from '@relevo/domain/source-logins';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
 /**
@@ -29,8 +29,8 @@ export interface NodeDeps extends Ports {
    */
   readonly archiveCipher?: Cipher | undefined;
   /** The function with which mirrors read the schema registries of other clusters. */
-  readonly registryGet?: RegistryGet | undefined;
-  readonly sourceLogins?: SourceLogins | undefined;
+  readonly registryGet?: SchemaRegistryHttpGet | undefined;
+  readonly sourceLogins?: MirrorSourceLogins | undefined;
   /** The host's IP addresses. If they are not given, the node cannot detect that a restart has changed them. */
   readonly ipAddresses?: readonly string[] | undefined;
   /** The heap size, from which the memory limits for state kept on behalf of clients are derived. Default: 4 GiB. */

@@ -3,12 +3,12 @@ import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { offsetsOf, only } from '@relevo/coordination/shares/offset-ranges';
+import { offsetsInRange, singleOffsetRange } from '@relevo/coordination/shares/offset-ranges';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import type { AcquireOutcome, AcquireRequest } from '@relevo/node/peers/calls/queues';
+import type { ShareAcquireOutcome, ShareAcquireRequest } from '@relevo/node/peers/calls/queues';
 import { BatchBuilder } from '@relevo/record/batch-builder';
-import type { BatchOptions } from '@relevo/record/batch-builder';
+import type { BatchBuilderOptions } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decompressRecords } from '@relevo/record/records';
@@ -56,7 +56,7 @@ export class ShareWorld {
   readonly world: World;
   readonly cluster: SimulatedCluster;
   /** Of the last `take`. */
-  outcome: AcquireOutcome | undefined;
+  outcome: ShareAcquireOutcome | undefined;
   readonly #brokers = new Map<number, BrokerParts & { ports: Ports }>();
 
   private constructor({ seed = 1, brokers = 1, broker }: Options) {
@@ -161,7 +161,7 @@ export class ShareWorld {
   /** Appends one batch. */
   async produce(
     contents: readonly Content[],
-    options: BatchOptions & { topic?: string; isCompressed?: boolean } = {},
+    options: BatchBuilderOptions & { topic?: string; isCompressed?: boolean } = {},
   ): Promise<void> {
     const builder = new BatchBuilder();
     for (const { key = null, value, headers = {} } of contents) {
@@ -184,18 +184,22 @@ export class ShareWorld {
     if (outcome.kind === 'refused') throw new Error(outcome.message);
   }
 
-  async take(member: string, maxRecords = 100, more: Partial<AcquireRequest> = {}): Promise<Job[]> {
+  async take(
+    member: string,
+    maxRecords = 100,
+    more: Partial<ShareAcquireRequest> = {},
+  ): Promise<Job[]> {
     const from = this.leader().shares;
     const usual = { partitions: [[this.at()]], maxBytes: 1 << 20, isStrict: true, maxWaitMs: 500 };
     const request = { group: GROUP, member, maxRecords, ...usual, ...more };
-    const outcome = await this.#answer<AcquireOutcome>((done) => from.acquire(request, done));
+    const outcome = await this.#answer<ShareAcquireOutcome>((done) => from.acquire(request, done));
     this.outcome = outcome;
     const jobs: Job[] = [];
     for (const part of outcome?.partitions ?? []) {
       if (part.kind === 'refused') continue;
       const records = new Map((await recordsIn(part.batches)).map((each) => [each.offset, each]));
       for (const range of part.ranges) {
-        for (const offset of offsetsOf(range)) {
+        for (const offset of offsetsInRange(range)) {
           const record = defined(records.get(offset), 'an acquired offset has a record');
           jobs.push({ ...record, member, attempt: range.deliveryCount, from });
         }
@@ -210,7 +214,10 @@ export class ShareWorld {
     action: AcknowledgeAction = { type: 'accept' },
   ): Promise<string> {
     const { member, from } = defined(jobs[0], 'there is a job to acknowledge');
-    const acknowledgements = jobs.map(({ offset }) => ({ ...only(offset), ...action }));
+    const acknowledgements = jobs.map(({ offset }) => ({
+      ...singleOffsetRange(offset),
+      ...action,
+    }));
     const request = { group: GROUP, member, at: this.at(), acknowledgements };
     const answer = await this.#answer<string>((done) =>
       from.acknowledge(request, (refusal) =>

@@ -1,18 +1,22 @@
 /** Tracks the network addresses of the other controllers in the Raft quorum. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { findMember, plannedVoterChangesOf, makeConfiguration } from '@relevo/raft/configuration';
-import type { Configuration, Member } from '@relevo/raft/configuration';
+import {
+  findRaftMember,
+  plannedVoterChangesOf,
+  makeRaftConfiguration,
+} from '@relevo/raft/configuration';
+import type { RaftConfiguration, RaftMember } from '@relevo/raft/configuration';
 import type { RaftDriverDeps, RaftDriverOptions } from './quorum-types.ts';
 
 const INTRODUCED_MAX = 1000;
 
-export class AddressBook {
+export class QuorumAddressBook {
   readonly #options: RaftDriverOptions;
   readonly #known: RaftDriverDeps['known'];
   /** Addresses that nodes have sent us. They are needed to reach a leader that our lagging log does not list yet. */
   readonly #announced = new Map<BrokerId, string>();
-  #members: Configuration = makeConfiguration([]);
+  #members: RaftConfiguration = makeRaftConfiguration([]);
 
   constructor(options: RaftDriverOptions, known: RaftDriverDeps['known']) {
     this.#options = options;
@@ -37,7 +41,7 @@ export class AddressBook {
   addressOf(id: BrokerId): string | undefined {
     return (
       this.#configured(id) ??
-      findMember(this.#members, id)?.member.address ??
+      findRaftMember(this.#members, id)?.member.address ??
       this.#announced.get(id) ??
       this.#known?.candidates().find((voter) => voter.id === id)?.address
     );
@@ -52,14 +56,14 @@ export class AddressBook {
   }
 
   /** Takes the addresses from Raft's current member list. Returns whether that list has changed. */
-  update(members: Configuration, history: string): boolean {
+  update(members: RaftConfiguration, history: string): boolean {
     if (members === this.#members || members.voters.length === 0) return false;
     this.#members = members;
     this.#known?.learn({ voters: members.voters, observers: members.learners, history });
     return true;
   }
 
-  introduced({ id, address }: Member): void {
+  introduced({ id, address }: RaftMember): void {
     if (this.#announced.size >= INTRODUCED_MAX) this.#announced.clear();
     this.#announced.set(id, address);
   }

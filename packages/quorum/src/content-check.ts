@@ -1,6 +1,6 @@
 /** Validates the entries and snapshots in incoming Raft messages, so that no unreadable data is stored. */
 import type { LogIndex } from '@relevo/base/ids';
-import type { Message } from '@relevo/raft/messages';
+import type { RaftCoreMessage } from '@relevo/raft/messages';
 
 export interface RaftPayloadValidators {
   /** Checks the payload of a Raft entry from another node. Returns an error message, or undefined if it is valid. */
@@ -10,7 +10,7 @@ export interface RaftPayloadValidators {
 }
 
 export function validateRaftPayloads(
-  { body }: Message,
+  { body }: RaftCoreMessage,
   checks: RaftPayloadValidators,
 ): string | undefined {
   const { validateData, validateSnapshot } = checks;

@@ -13,7 +13,11 @@ import { ByteReader, ByteWriter } from '@relevo/base/bytes';
 import { logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex, Term } from '@relevo/base/ids';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
-import { readFile, replaceFileNow, writeOffLoop } from '@relevo/log/files/checkpoint-file';
+import {
+  readFile,
+  replaceFileDurablyBlocking,
+  writeFileOffEventLoop,
+} from '@relevo/log/files/checkpoint-file';
 
 export const DURABLE_MARK_FILE = 'durable-mark';
 const SLOT_BYTES = 512;
@@ -22,7 +26,7 @@ const VERSION = 1;
 const CRC_END = 9;
 const FAILED = 1;
 
-export interface DurablePosition {
+export interface DurableRaftPosition {
   /** The index of the last durable log entry, or 0 if there is none. */
   readonly index: LogIndex;
   readonly term: Term;
@@ -30,7 +34,7 @@ export interface DurablePosition {
   readonly failed: boolean;
 }
 
-export const NO_DURABLE_POSITION: DurablePosition = {
+export const NO_DURABLE_POSITION: DurableRaftPosition = {
   index: logIndex(0),
   term: toTerm(0),
   failed: false,
@@ -41,7 +45,7 @@ export interface DurableMarkDeps {
   readonly crc32c: Crc32c;
 }
 
-export interface WrittenDurableMark extends DurablePosition {
+export interface WrittenDurableMark extends DurableRaftPosition {
   readonly sequence: number;
 }
 
@@ -54,26 +58,34 @@ export function readDurableMark(
   return bytes === undefined ? undefined : newestSlot(bytes, deps.crc32c);
 }
 
-export class DurableMark {
+export class RaftDurableMark {
   readonly #deps: DurableMarkDeps;
   readonly #file: DiskFile;
   #slot: WrittenDurableMark;
 
   /** Creates or replaces the file; durable when this returns. */
-  static create(deps: DurableMarkDeps, directory: string, mark: DurablePosition): DurableMark {
+  static create(
+    deps: DurableMarkDeps,
+    directory: string,
+    mark: DurableRaftPosition,
+  ): RaftDurableMark {
     const path = `${directory}/${DURABLE_MARK_FILE}`;
     const slots = [0, 1].map((sequence) => encodeSlot({ ...mark, sequence }, deps.crc32c));
     const bytes = new Uint8Array(2 * SLOT_BYTES);
     slots.forEach((slot, at) => bytes.set(slot, at * SLOT_BYTES));
-    replaceFileNow(deps.disk, path, bytes);
-    return new DurableMark(deps, deps.disk.open(path, 'existing'), { ...mark, sequence: 1 });
+    replaceFileDurablyBlocking(deps.disk, path, bytes);
+    return new RaftDurableMark(deps, deps.disk.open(path, 'existing'), { ...mark, sequence: 1 });
   }
 
   /** Opens the existing `durable-mark` file and fsyncs it. `found` is its current content. */
-  static reopen(deps: DurableMarkDeps, directory: string, found: WrittenDurableMark): DurableMark {
+  static reopen(
+    deps: DurableMarkDeps,
+    directory: string,
+    found: WrittenDurableMark,
+  ): RaftDurableMark {
     const file = deps.disk.open(`${directory}/${DURABLE_MARK_FILE}`, 'existing');
     file.datasyncNow();
-    return new DurableMark(deps, file, found);
+    return new RaftDurableMark(deps, file, found);
   }
 
   private constructor(deps: DurableMarkDeps, file: DiskFile, slot: WrittenDurableMark) {
@@ -82,15 +94,15 @@ export class DurableMark {
     this.#slot = slot;
   }
 
-  get mark(): DurablePosition {
+  get mark(): DurableRaftPosition {
     return this.#slot;
   }
 
   /** Stores how far the Raft log is durable, and fsyncs that. Calls must not overlap. */
-  async write(mark: DurablePosition): Promise<void> {
+  async write(mark: DurableRaftPosition): Promise<void> {
     const slot = { ...mark, sequence: this.#slot.sequence + 1 };
     const position = (slot.sequence % 2) * SLOT_BYTES;
-    await writeOffLoop(this.#file, encodeSlot(slot, this.#deps.crc32c), position);
+    await writeFileOffEventLoop(this.#file, encodeSlot(slot, this.#deps.crc32c), position);
     await this.#file.datasync();
     this.#slot = slot;
   }

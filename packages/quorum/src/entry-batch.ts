@@ -8,22 +8,22 @@ import { ByteReader, ByteWriter, BytesError } from '@relevo/base/bytes';
 import { logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
-import type { Entry } from '@relevo/raft/messages';
+import type { RaftLogEntry } from '@relevo/raft/messages';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { BatchError } from '@relevo/record/batch-error';
 import { NO_TIMESTAMP, readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
-import { ENTRY_KINDS } from './quorum-messages.ts';
+import { RAFT_ENTRY_KINDS } from './quorum-messages.ts';
 
 const KEY_BYTES = 13;
 /** The most bytes that a batch needs besides the entry's data. */
 const OVERHEAD_BYTES_MAX = 128;
 
 /** Encodes an entry as a batch. The batch has no timestamp, so that its bytes are identical on every node. */
-export function entryToBatch(entry: Entry, crc32c: Crc32c): Uint8Array {
+export function raftEntryToBatch(entry: RaftLogEntry, crc32c: Crc32c): Uint8Array {
   const { index, term, kind, data } = entry;
   const key = new ByteWriter(KEY_BYTES)
-    .int8(ENTRY_KINDS.indexOf(kind))
+    .int8(RAFT_ENTRY_KINDS.indexOf(kind))
     .int64(index)
     .int32(term)
     .written();
@@ -38,8 +38,8 @@ export function entryToBatch(entry: Entry, crc32c: Crc32c): Uint8Array {
  * Decodes Raft entries from record batches whose CRCs have been checked. Throws a RangeError if a
  * batch is malformed, or if its offset and epoch differ from its entry's index and term.
  */
-export function entriesOfBatches(bytes: Uint8Array): Entry[] {
-  const entries: Entry[] = [];
+export function raftEntriesOfBatches(bytes: Uint8Array): RaftLogEntry[] {
+  const entries: RaftLogEntry[] = [];
   try {
     for (let at = 0; at < bytes.length;) {
       const header = readBatchHeader(bytes, at);
@@ -65,9 +65,9 @@ export function entriesOfBatches(bytes: Uint8Array): Entry[] {
   return entries;
 }
 
-function entryOf(key: Uint8Array, value: Uint8Array): Entry {
+function entryOf(key: Uint8Array, value: Uint8Array): RaftLogEntry {
   const reader = new ByteReader(key);
-  const kind = ENTRY_KINDS[reader.int8()];
+  const kind = RAFT_ENTRY_KINDS[reader.int8()];
   const index = logIndex(reader.int64());
   const term = toTerm(reader.int32());
   if (kind === undefined || reader.remaining > 0) {

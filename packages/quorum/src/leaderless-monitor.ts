@@ -1,7 +1,7 @@
 /** Logs changes of the leader and, if there is none for a while, which voters are missing. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { Configuration } from '@relevo/raft/configuration';
+import type { RaftConfiguration } from '@relevo/raft/configuration';
 import { TERM_MAX } from '@relevo/raft/limits';
 import type { SoftState } from '@relevo/raft/ready';
 import { unreachableLogLevel } from '@relevo/base/unreachable-log-level';
@@ -59,7 +59,7 @@ export class LeaderlessMonitor {
   tick(
     nowMs: number,
     self: BrokerId,
-    configuration: () => Configuration,
+    configuration: () => RaftConfiguration,
     reachable: (id: BrokerId) => boolean,
   ): void {
     if (this.#warnAtMs === undefined || nowMs < this.#warnAtMs) return;

@@ -17,17 +17,17 @@
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { findMember, plannedVoterChangesOf, matchesReplica } from '@relevo/raft/configuration';
+import { findRaftMember, plannedVoterChangesOf, matchesReplica } from '@relevo/raft/configuration';
 import type {
-  Configuration,
+  RaftConfiguration,
   PlannedVoterChanges,
-  Member,
+  RaftMember,
   MembershipChange,
 } from '@relevo/raft/configuration';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { RaftStatus } from '@relevo/raft/raft-node';
 
-export interface MembershipReconcilerOptions {
+export interface QuorumMembershipOptions {
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   /** How long to wait before replacing a member that is back with another disk. Default: 3,000 ms. */
   readonly delayMs: number | undefined;
@@ -48,7 +48,7 @@ const REMOVED_MAX = 1000;
 
 /** A node that waits to be added: it is new, or is a member that came back with another disk or address. */
 interface Newcomer {
-  readonly member: Member;
+  readonly member: RaftMember;
   readonly sinceMs: number;
   lastMs: number;
 }
@@ -90,23 +90,23 @@ export function promoteLearnerChange(before: PlannedVoterChanges, id: BrokerId):
 const silentForMs = ({ peers }: RaftStatus, id: BrokerId, nowMs: number): number =>
   nowMs - (peers.find((peer) => peer.id === id)?.lastContactMs ?? -Infinity);
 
-export class MembershipReconciler {
+export class QuorumMembershipReconciler {
   readonly #logger: Logger;
-  readonly #options: MembershipReconcilerOptions;
+  readonly #options: QuorumMembershipOptions;
   readonly #joiningNodes = new Map<BrokerId, Newcomer>();
   #turn = 0;
   #nextMs = 0;
   #busy = false;
 
-  constructor(deps: { readonly logger: Logger }, options: MembershipReconcilerOptions) {
+  constructor(deps: { readonly logger: Logger }, options: QuorumMembershipOptions) {
     this.#logger = deps.logger;
     this.#options = options;
   }
 
   /** Handles a handshake on the leader. Queues a membership change if the node is new, or has a new disk or address. */
-  onHandshake(from: Member, configuration: Configuration, nowMs: number): void {
+  onHandshake(from: RaftMember, configuration: RaftConfiguration, nowMs: number): void {
     const configured = this.#options.voters.find(({ id }) => id === from.id);
-    const present = findMember(configuration, from.id)?.member;
+    const present = findRaftMember(configuration, from.id)?.member;
     const isPresent = present !== undefined && matchesReplica(present, from);
     if (isPresent && (configured !== undefined || present.address === from.address)) return;
     if (configured === undefined && !this.#options.hasObservers()) return;
@@ -152,7 +152,7 @@ export class MembershipReconciler {
       !isRemoved(id) &&
       (intents.returning.includes(id) || this.#options.voters.some((one) => one.id === id));
     // Promote only learners that respond, so that a dead one does not block other changes.
-    const isReady = ({ id }: Member): boolean =>
+    const isReady = ({ id }: RaftMember): boolean =>
       shouldVote(id) && silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS;
     const promotions = learners.filter(isReady).map(({ id }) => promoteLearnerChange(intents, id));
     return [
@@ -172,7 +172,7 @@ export class MembershipReconciler {
     const { id } = member;
     if (nowMs - lastMs > OBSERVER_GONE_MS) this.#joiningNodes.delete(id);
     if (nowMs - lastMs >= VOTER_TIMEOUT_MS) return undefined;
-    const present = findMember(status.configuration, id);
+    const present = findRaftMember(status.configuration, id);
     if (present === undefined) return { kind: 'addLearner', member };
     if (matchesReplica(present.member, member)) {
       if (present.member.address !== member.address) return { kind: 'update', members: [member] };

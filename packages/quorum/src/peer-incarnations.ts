@@ -4,7 +4,7 @@
  * keeps each peer's newest id; the list of a restored peer lacks it.
  *
  * The file is written asynchronously, so a power cut may lose the newest ids. That is acceptable,
- * because the controller checks too (`decideRegistration`). A damaged file is discarded: a flipped
+ * because the controller checks too (`decideBrokerRegistration`). A damaged file is discarded: a flipped
  * bit in it must not stop a healthy peer.
  */
 import { isRestoredFromOldCopy } from '@relevo/base/incarnation';

@@ -9,14 +9,14 @@ import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Clock, Logger, MessageStream, Random, Transport } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
-import type { Message } from '@relevo/raft/messages';
+import type { RaftCoreMessage } from '@relevo/raft/messages';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage } from '@relevo/rpc/gen/cluster/raft';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { bodyToWire, envelopeToWire } from './quorum-messages.ts';
-import type { NonSnapshotBody } from './quorum-messages.ts';
-import { isSnapshot, splitSnapshot } from './snapshot-chunks.ts';
+import { raftBodyToWire, raftEnvelopeToWire } from './quorum-messages.ts';
+import type { NonSnapshotRaftBody } from './quorum-messages.ts';
+import { isRaftSnapshotMessage, splitSnapshot } from './snapshot-chunks.ts';
 
 /** If more bytes than this are queued, messages are dropped. */
 const QUEUE_BYTES_MAX = 32 * 2 ** 20;
@@ -30,7 +30,7 @@ export interface PeerLinkDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly logger: Logger;
 }
 
-export interface PeerLinkOptions {
+export interface RaftPeerLinkOptions {
   readonly peer: BrokerId;
   readonly address: string;
   readonly clusterId: string;
@@ -42,10 +42,10 @@ export interface PeerLinkOptions {
   readonly onSnapshotProgress: () => void;
 }
 
-export class PeerLink {
+export class RaftPeerLink {
   readonly address: string;
   readonly #deps: PeerLinkDeps;
-  readonly #options: PeerLinkOptions;
+  readonly #options: RaftPeerLinkOptions;
   readonly #channel: Channel;
   #stream: MessageStream<RaftMessage> | undefined;
   #failures = 0;
@@ -57,14 +57,14 @@ export class PeerLink {
   #refusal: string | undefined;
   #closed = false;
 
-  constructor(deps: PeerLinkDeps, options: PeerLinkOptions) {
+  constructor(deps: PeerLinkDeps, options: RaftPeerLinkOptions) {
     this.#deps = deps;
     this.#options = options;
     this.address = options.address;
     this.#channel = deps.transport.dial(options.address);
   }
 
-  send(message: Message): void {
+  send(message: RaftCoreMessage): void {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#unansweredSinceMs ??= nowMs;
     if (
@@ -74,13 +74,13 @@ export class PeerLink {
       this.#cancelIfUnresponsive(nowMs);
     const stream = this.#stream ?? this.#connect(nowMs);
     if (stream === undefined) return;
-    if (isSnapshot(message)) {
+    if (isRaftSnapshotMessage(message)) {
       this.#snapshotChunks = splitSnapshot(this.#options.clusterId, message);
       this.#sendSnapshotChunks();
     } else if (stream.queuedBytes() <= QUEUE_BYTES_MAX) {
       // The cast is safe: only snapshots are sent in pieces, and they were handled above.
-      const body = bodyToWire(message.body as NonSnapshotBody);
-      stream.send(envelopeToWire(this.#options.clusterId, message, body));
+      const body = raftBodyToWire(message.body as NonSnapshotRaftBody);
+      stream.send(raftEnvelopeToWire(this.#options.clusterId, message, body));
     }
   }
 

@@ -14,28 +14,28 @@ import type {
   Route,
   StreamEvents,
 } from '@relevo/base/ports';
-import type { Message } from '@relevo/raft/messages';
+import type { RaftCoreMessage } from '@relevo/raft/messages';
 import { RaftService, raftPeerReply } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftPeerReply } from '@relevo/rpc/gen/cluster/raft';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import { authenticatedNodeOf } from '@relevo/base/node-caller';
-import { MalformedMessage, messageFromWire } from './quorum-messages.ts';
+import { MalformedRaftMessageError, raftMessageFromWire } from './quorum-messages.ts';
 import { SnapshotAssembler } from './snapshot-chunks.ts';
 
-export interface PeerServiceOptions {
+export interface RaftPeerServiceOptions {
   readonly clusterId: string;
   readonly nodeId: BrokerId;
 }
 
-export interface PeerServiceEvents {
+export interface RaftPeerServiceEvents {
   /** Why the quorum does not accept messages; undefined: it does. */
   readonly closedBecause: () => string | undefined;
   /** Whether the node is a voter or learner, is configured to become one, or has introduced itself. */
   readonly isKnown: (id: BrokerId) => boolean;
   /** Validates the content of a Raft message. Returns the reason to refuse it, or undefined. */
-  readonly problemWith: (message: Message) => string | undefined;
+  readonly problemWith: (message: RaftCoreMessage) => string | undefined;
   readonly onCall: (from: BrokerId) => void;
-  readonly onMessage: (message: Message) => void;
+  readonly onMessage: (message: RaftCoreMessage) => void;
   /**
    * A piece of a snapshot has arrived: its sender is alive, though its other messages may be late.
    */
@@ -44,16 +44,16 @@ export interface PeerServiceEvents {
   readonly onBroken: (from: BrokerId) => void;
 }
 
-export class PeerService {
-  readonly #options: PeerServiceOptions;
+export class RaftPeerService {
+  readonly #options: RaftPeerServiceOptions;
   readonly #refusals: Logger;
-  readonly #events: PeerServiceEvents;
+  readonly #events: RaftPeerServiceEvents;
   readonly #streams = new Set<MessageStream<RaftPeerReply>>();
 
   constructor(
-    options: PeerServiceOptions,
+    options: RaftPeerServiceOptions,
     deps: { readonly clock: Clock; readonly logger: Logger },
-    events: PeerServiceEvents,
+    events: RaftPeerServiceEvents,
   ) {
     this.#options = options;
     this.#refusals = rateLimitedLogger(deps);
@@ -101,16 +101,17 @@ export class PeerService {
           const message =
             wire.body.case === 'snapshotRequest'
               ? assembler.addChunk(wire, wire.body.value)
-              : messageFromWire(wire);
+              : raftMessageFromWire(wire);
           if (message === undefined) {
             this.#events.onPiece(from);
             return;
           }
           const problem = this.#events.problemWith(message);
-          if (problem !== undefined) throw new MalformedMessage(problem);
+          if (problem !== undefined) throw new MalformedRaftMessageError(problem);
           this.#events.onMessage(message);
         } catch (error) {
-          const isTheirs = error instanceof MalformedMessage || error instanceof RangeError;
+          const isTheirs =
+            error instanceof MalformedRaftMessageError || error instanceof RangeError;
           if (!isTheirs) throw error;
           this.#refuse(stream, address, `invalid message: ${messageOf(error)}`);
         }

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { LogIndex, Term } from '@relevo/base/ids';
-import type { Entry } from '@relevo/raft/messages';
+import type { RaftLogEntry } from '@relevo/raft/messages';
 
 interface Waiter {
   readonly index: LogIndex;
@@ -63,7 +63,7 @@ export class PendingRaftRequests {
   }
 
   /** Settles the proposals up to these applied entries. A proposal fails if its entry has another term. */
-  applied(entries: readonly Entry[]): void {
+  applied(entries: readonly RaftLogEntry[]): void {
     for (const { index, term } of entries) {
       while (this.#proposals[0] !== undefined && this.#proposals[0].index <= index) {
         const [proposal] = this.#proposals.splice(0, 1);

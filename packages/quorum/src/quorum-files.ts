@@ -17,18 +17,18 @@ import type { Crc32c, Disk } from '@relevo/base/ports';
 import {
   readFile,
   replaceFileDurably,
-  replaceFileNow,
+  replaceFileDurablyBlocking,
   replaceFileOffLoop,
 } from '@relevo/log/files/checkpoint-file';
 import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
 import {
-  decodeConfiguration,
-  decodeMembers,
+  decodeRaftConfiguration,
+  decodeRaftMembers,
   directoryIdOf,
-  encodeConfiguration,
+  encodeRaftConfiguration,
 } from '@relevo/raft/configuration';
-import type { Member } from '@relevo/raft/configuration';
-import type { Snapshot } from '@relevo/raft/messages';
+import type { RaftMember } from '@relevo/raft/configuration';
+import type { RaftStateSnapshot } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { HardState } from '@relevo/raft/ready';
 
@@ -45,7 +45,7 @@ export interface QuorumFilesOwner {
 
 /** The proposed initial voters of a new cluster; see `voter-handshakes.ts`. */
 export interface BootstrapProposal {
-  readonly members: readonly Member[];
+  readonly members: readonly RaftMember[];
   /** True once all these members have durably committed to this list, which founds the cluster. */
   readonly agreed: boolean;
 }
@@ -78,11 +78,11 @@ const CHECKPOINT_VERSION = 1;
 const CRC_END = 9;
 
 /** Builds the error for a file whose durable data was lost or changed. The file is left as it is. */
-export const damagedFileError = (path: string, what: string, cause?: unknown): LogError =>
+export const damagedQuorumFileError = (path: string, what: string, cause?: unknown): LogError =>
   new LogError('corrupt', `${path} is damaged: ${what}`, { cause });
 
 /** False if `read` finds no file, or a damaged or unreadable one. */
-export function isReadable(read: () => unknown): boolean {
+export function isQuorumFileReadable(read: () => unknown): boolean {
   try {
     return read() !== undefined;
   } catch (error) {
@@ -165,7 +165,11 @@ export const writeQuorumStateSync = (
   identity: VoterIdentity,
   state: HardState,
 ): void =>
-  replaceFileNow(deps.disk, statePath(directory), encodeState(owner, identity, state, deps.crc32c));
+  replaceFileDurablyBlocking(
+    deps.disk,
+    statePath(directory),
+    encodeState(owner, identity, state, deps.crc32c),
+  );
 
 /** Reads the file `quorum-state`, if it exists. Throws a LogError if it is damaged or belongs to another node. */
 export function readQuorumState(
@@ -189,7 +193,7 @@ export function readQuorumState(
     state = stateOf(found);
   } catch (error) {
     if (!(error instanceof RangeError) && !(error instanceof SyntaxError)) throw error;
-    throw damagedFileError(path, error.message, error);
+    throw damagedQuorumFileError(path, error.message, error);
   }
   const { clusterId, nodeId } = owner;
   if (found.clusterId === clusterId && found.nodeId === nodeId) return state;
@@ -236,7 +240,7 @@ function stateOf(found: StateFields): LoadedQuorumState {
 function foundingOf(founding: unknown): BootstrapProposal | undefined {
   if (founding === null) return undefined;
   const { members, agreed } = fieldsOf(founding);
-  return { members: decodeMembers(members), agreed: agreed === true };
+  return { members: decodeRaftMembers(members), agreed: agreed === true };
 }
 
 function voteOf(vote: unknown): ReplicaKey | undefined {
@@ -250,22 +254,22 @@ function voteOf(vote: unknown): ReplicaKey | undefined {
 
 // --------------------------------------------------------------------------------------------- Snapshots
 
-export const checkpointName = (index: number, term: number): string =>
+export const raftSnapshotFileName = (index: number, term: number): string =>
   `${String(index).padStart(20, '0')}-${String(term).padStart(10, '0')}.checkpoint`;
 
 /** Writes a snapshot file, and resolves when it is durable. */
-export async function writeCheckpoint(
+export async function writeRaftSnapshotFile(
   deps: QuorumFilesDeps,
   directory: string,
-  snapshot: Snapshot,
+  snapshot: RaftStateSnapshot,
 ): Promise<void> {
-  const path = `${directory}/${checkpointName(snapshot.index, snapshot.term)}`;
-  await replaceFileDurably(deps.disk, path, encodeCheckpointFile(snapshot, deps.crc32c));
+  const path = `${directory}/${raftSnapshotFileName(snapshot.index, snapshot.term)}`;
+  await replaceFileDurably(deps.disk, path, encodeRaftSnapshotFile(snapshot, deps.crc32c));
 }
 
-export function encodeCheckpointFile(snapshot: Snapshot, crc32c: Crc32c): Uint8Array {
+export function encodeRaftSnapshotFile(snapshot: RaftStateSnapshot, crc32c: Crc32c): Uint8Array {
   const { index, term, configuration, data } = snapshot;
-  const members = encodeConfiguration(configuration);
+  const members = encodeRaftConfiguration(configuration);
   const writer = new ByteWriter(CRC_END + 16 + members.length + data.length);
   writer.uint32(MAGIC).int8(CHECKPOINT_VERSION).uint32(0);
   writer.int64(index).int32(term).uint32(members.length).raw(members).raw(data);
@@ -278,7 +282,7 @@ export function encodeCheckpointFile(snapshot: Snapshot, crc32c: Crc32c): Uint8A
 }
 
 /** Names of the snapshots in the directory, newest first. */
-export const checkpointNames = (disk: Disk, directory: string): string[] =>
+export const listRaftSnapshotFiles = (disk: Disk, directory: string): string[] =>
   disk
     .list(directory)
     .map(({ name }) => name)
@@ -290,26 +294,26 @@ export const checkpointNames = (disk: Disk, directory: string): string[] =>
  * Reads the newest snapshot. Throws a LogError (`corrupt`) if it is damaged: there would be a gap
  * between an older one and the log.
  */
-export function readNewestCheckpoint(
+export function readNewestRaftSnapshot(
   deps: QuorumFilesDeps,
   directory: string,
-): Snapshot | undefined {
-  const [name] = checkpointNames(deps.disk, directory);
+): RaftStateSnapshot | undefined {
+  const [name] = listRaftSnapshotFiles(deps.disk, directory);
   if (name === undefined) return undefined;
   const path = `${directory}/${name}`;
   const bytes = readFile(deps.disk, path) ?? new Uint8Array(0);
   try {
-    return decodeCheckpointFile(bytes, deps.crc32c);
+    return decodeRaftSnapshotFile(bytes, deps.crc32c);
   } catch (error) {
     const isDamage =
       error instanceof RangeError || error instanceof SyntaxError || error instanceof BytesError;
     if (!isDamage) throw error;
-    throw damagedFileError(path, error.message, error);
+    throw damagedQuorumFileError(path, error.message, error);
   }
 }
 
 /** Decodes a Raft snapshot file. Throws a RangeError, SyntaxError or BytesError if the file is damaged. */
-export function decodeCheckpointFile(bytes: Uint8Array, crc32c: Crc32c): Snapshot {
+export function decodeRaftSnapshotFile(bytes: Uint8Array, crc32c: Crc32c): RaftStateSnapshot {
   const reader = new ByteReader(bytes);
   if (reader.uint32() !== MAGIC) throw new RangeError('it is not a snapshot');
   const version = reader.int8();
@@ -317,6 +321,6 @@ export function decodeCheckpointFile(bytes: Uint8Array, crc32c: Crc32c): Snapsho
   if (reader.uint32() !== crc32c(bytes.subarray(CRC_END))) throw new RangeError('the CRC is wrong');
   const index = logIndex(reader.int64());
   const term = toTerm(reader.int32());
-  const configuration = decodeConfiguration(reader.view(reader.uint32()));
+  const configuration = decodeRaftConfiguration(reader.view(reader.uint32()));
   return { index, term, configuration, data: reader.view(reader.remaining) };
 }

@@ -8,12 +8,12 @@ import type { LogIndex } from '@relevo/base/ids';
 import { directoryIdOf } from '@relevo/raft/configuration';
 import type {
   AppendReply,
-  Entry,
-  EntryKind,
-  Envelope,
+  RaftLogEntry,
+  RaftEntryKind,
+  RaftMessageEnvelope,
   InstallSnapshot,
-  Message,
-  MessageBody,
+  RaftCoreMessage,
+  RaftCoreMessageBody,
 } from '@relevo/raft/messages';
 import type {
   RaftAppendRequest,
@@ -26,21 +26,21 @@ import type {
 } from '@relevo/rpc/gen/cluster/raft';
 
 /** An invalid message from a peer; the text says what is wrong. */
-export class MalformedMessage extends Error {
+export class MalformedRaftMessageError extends Error {
   override readonly name = 'MalformedMessage';
 }
 
 /** The kinds of Raft entries. A kind is encoded as its index in this list. */
-export const ENTRY_KINDS: readonly EntryKind[] = ['data', 'configuration', 'leaderStart'];
+export const RAFT_ENTRY_KINDS: readonly RaftEntryKind[] = ['data', 'configuration', 'leaderStart'];
 
-export type WireBody = Exclude<RaftMessageBody, { readonly case: undefined }>;
+export type RaftWireBody = Exclude<RaftMessageBody, { readonly case: undefined }>;
 /** The body of any Raft message other than a snapshot. Only snapshots are split into several network messages. */
-export type NonSnapshotBody = Exclude<MessageBody, InstallSnapshot>;
+export type NonSnapshotRaftBody = Exclude<RaftCoreMessageBody, InstallSnapshot>;
 
-export const envelopeToWire = (
+export const raftEnvelopeToWire = (
   clusterId: string,
-  { from, to, term }: Envelope,
-  body: WireBody,
+  { from, to, term }: RaftMessageEnvelope,
+  body: RaftWireBody,
 ): RaftMessage => ({
   clusterId,
   from: from.id,
@@ -51,7 +51,7 @@ export const envelopeToWire = (
   body,
 });
 
-export function bodyToWire(body: NonSnapshotBody): WireBody {
+export function raftBodyToWire(body: NonSnapshotRaftBody): RaftWireBody {
   switch (body.kind) {
     case 'preVote': {
       const { lastIndex, lastTerm, nextTerm } = body;
@@ -98,10 +98,10 @@ export function bodyToWire(body: NonSnapshotBody): WireBody {
   }
 }
 
-const entryToWire = ({ index, term, kind, data }: Entry): RaftEntry => ({
+const entryToWire = ({ index, term, kind, data }: RaftLogEntry): RaftEntry => ({
   index,
   term,
-  kind: ENTRY_KINDS.indexOf(kind),
+  kind: RAFT_ENTRY_KINDS.indexOf(kind),
   data,
 });
 
@@ -114,7 +114,7 @@ function appendReplyToWire(reply: AppendReply): RaftAppendResponse {
 }
 
 /** Decodes the sender, receiver and term of a Raft message. Throws MalformedMessage if they are invalid. */
-export function envelopeFromWire(wire: RaftMessage): Envelope {
+export function raftEnvelopeFromWire(wire: RaftMessage): RaftMessageEnvelope {
   return decodeOrMalformed(() => ({
     from: { id: brokerId(wire.from), directoryId: directoryIdOf(wire.fromDirectoryId) },
     to: { id: brokerId(wire.to), directoryId: directoryIdOf(wire.toDirectoryId) },
@@ -123,12 +123,12 @@ export function envelopeFromWire(wire: RaftMessage): Envelope {
 }
 
 /** Decodes any Raft message except a snapshot chunk. Throws MalformedMessage if it is invalid. */
-export function messageFromWire(wire: RaftMessage): Message {
-  const envelope = envelopeFromWire(wire);
+export function raftMessageFromWire(wire: RaftMessage): RaftCoreMessage {
+  const envelope = raftEnvelopeFromWire(wire);
   return { ...envelope, body: decodeOrMalformed(() => bodyFromWire(wire.body)) };
 }
 
-function bodyFromWire(wire: RaftMessageBody): MessageBody {
+function bodyFromWire(wire: RaftMessageBody): RaftCoreMessageBody {
   switch (wire.case) {
     case 'voteRequest':
       return voteFromWire(wire.value);
@@ -156,19 +156,19 @@ function bodyFromWire(wire: RaftMessageBody): MessageBody {
   }
 }
 
-function voteFromWire(wire: RaftVoteRequest): MessageBody {
+function voteFromWire(wire: RaftVoteRequest): RaftCoreMessageBody {
   const lastIndex = logIndex(wire.lastIndex);
   const lastTerm = toTerm(wire.lastTerm);
   if (!wire.preVote) return { kind: 'vote', lastIndex, lastTerm, transfer: wire.forced };
   return { kind: 'preVote', nextTerm: toTerm(wire.nextTerm), lastIndex, lastTerm };
 }
 
-const voteReplyFromWire = ({ preVote, granted, nextTerm }: RaftVoteResponse): MessageBody =>
+const voteReplyFromWire = ({ preVote, granted, nextTerm }: RaftVoteResponse): RaftCoreMessageBody =>
   preVote
     ? { kind: 'preVoteReply', nextTerm: toTerm(nextTerm), granted }
     : { kind: 'voteReply', granted };
 
-function appendFromWire(wire: RaftAppendRequest): MessageBody {
+function appendFromWire(wire: RaftAppendRequest): RaftCoreMessageBody {
   const prevIndex = logIndex(wire.previousIndex);
   const entries = wire.entries.map(entryFromWire);
   entries.forEach((entry, at) => {
@@ -184,13 +184,13 @@ function appendFromWire(wire: RaftAppendRequest): MessageBody {
 }
 
 /** Copies the data: entries stay in memory for long, and must not keep the receive buffer alive. */
-function entryFromWire(wire: RaftEntry): Entry {
-  const kind = ENTRY_KINDS[wire.kind];
+function entryFromWire(wire: RaftEntry): RaftLogEntry {
+  const kind = RAFT_ENTRY_KINDS[wire.kind];
   if (kind === undefined) throw new RangeError(`an entry has the unknown kind ${wire.kind}`);
   return { index: logIndex(wire.index), term: toTerm(wire.term), kind, data: wire.data.slice() };
 }
 
-function appendReplyFromWire(wire: RaftAppendResponse): MessageBody {
+function appendReplyFromWire(wire: RaftAppendResponse): RaftCoreMessageBody {
   const index: LogIndex = logIndex(wire.index);
   if (!wire.rejected) return { kind: 'appendReply', accepted: true, matchIndex: index };
   return {
@@ -209,6 +209,6 @@ export function decodeOrMalformed<Value>(make: () => Value): Value {
   } catch (error) {
     assert(error instanceof Error, 'only errors are thrown');
     if (!(error instanceof RangeError) && !(error instanceof SyntaxError)) throw error;
-    throw new MalformedMessage(error.message, { cause: error });
+    throw new MalformedRaftMessageError(error.message, { cause: error });
   }
 }

@@ -1,5 +1,5 @@
 import type { LogIndex } from '@relevo/base/ids';
-import type { Counter, Gauge, Measured, Metrics } from '@relevo/base/ports';
+import type { Counter, Gauge, MetricMeasurement, Metrics } from '@relevo/base/ports';
 import type { SoftState } from '@relevo/raft/ready';
 import type { QuorumPeer, QuorumStatus } from './quorum-types.ts';
 
@@ -62,7 +62,7 @@ export class QuorumMetrics {
 const ofVoters = (
   status: QuorumStatus,
   value: (peer: QuorumPeer, status: QuorumStatus) => number,
-): Measured[] =>
+): MetricMeasurement[] =>
   status.peers
     .filter(({ voter }) => voter)
     .map((peer) => ({ value: value(peer, status), labels: { voter: String(peer.id) } }));

@@ -13,45 +13,52 @@ import { QUORUM_LOG_ID, logIndex, term as toTerm } from '@relevo/base/ids';
 import type { LogIndex, Offset, Term } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { replaceFileNow } from '@relevo/log/files/checkpoint-file';
+import { replaceFileDurablyBlocking } from '@relevo/log/files/checkpoint-file';
 import { TEMPORARY_SUFFIX } from '@relevo/log/files/file-names';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { LogConfig } from '@relevo/log/files/log-config';
-import { LogError, openErrorKindOf, lacksDescriptors } from '@relevo/log/files/log-error';
+import { LogError, logOpenErrorKindOf, lacksDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLogDeps } from '@relevo/log/segment/log-types';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
-import { readHintSteps, runInSlices, runNow } from '@relevo/log/files/steps';
-import { validateEntry, validateTerm } from '@relevo/raft/message-check';
-import type { Entry, Snapshot } from '@relevo/raft/messages';
-import type { EntryId } from '@relevo/raft/raft-log';
-import type { HardState, Ready } from '@relevo/raft/ready';
-import type { Member } from '@relevo/raft/configuration';
 import {
-  DurableMark,
+  readRebuildableFileSteps,
+  runStepsInTimeSlices,
+  runStepsBlocking,
+} from '@relevo/log/files/steps';
+import { validateRaftEntry, validateTerm } from '@relevo/raft/message-check';
+import type { RaftLogEntry, RaftStateSnapshot } from '@relevo/raft/messages';
+import type { RaftEntryId } from '@relevo/raft/raft-log';
+import type { HardState, RaftReady } from '@relevo/raft/ready';
+import type { RaftMember } from '@relevo/raft/configuration';
+import {
+  RaftDurableMark,
   DURABLE_MARK_FILE,
   NO_DURABLE_POSITION,
   readDurableMark,
 } from './durable-mark.ts';
-import type { DurablePosition, WrittenDurableMark } from './durable-mark.ts';
-import { entriesOfBatches, entryToBatch } from './entry-batch.ts';
+import type { DurableRaftPosition, WrittenDurableMark } from './durable-mark.ts';
+import { raftEntriesOfBatches, raftEntryToBatch } from './entry-batch.ts';
 import {
   QUORUM_STATE_FILE,
-  checkpointName,
-  checkpointNames,
-  damagedFileError,
-  decodeCheckpointFile,
-  encodeCheckpointFile,
+  raftSnapshotFileName,
+  listRaftSnapshotFiles,
+  damagedQuorumFileError,
+  decodeRaftSnapshotFile,
+  encodeRaftSnapshotFile,
   isDiskFullError,
-  isReadable,
-  readNewestCheckpoint,
+  isQuorumFileReadable,
+  readNewestRaftSnapshot,
   readQuorumState,
-  writeCheckpoint,
+  writeRaftSnapshotFile,
   writeQuorumState,
   writeQuorumStateSync,
 } from './quorum-files.ts';
 import type { LoadedQuorumState, QuorumFilesOwner, VoterIdentity } from './quorum-files.ts';
-import { hasSpareDescriptors, retryingOpens } from '@relevo/log/files/descriptor-reserve';
-import { refreshFiles } from '@relevo/log/recovery/refresh';
+import {
+  hasSpareDescriptors,
+  retryOnDescriptorShortage,
+} from '@relevo/log/files/descriptor-reserve';
+import { rewriteLogFilesInPlace } from '@relevo/log/recovery/refresh';
 
 const MIB = 2 ** 20;
 const READ_BYTES = 4 * MIB;
@@ -78,7 +85,7 @@ export interface QuorumStorageOptions extends QuorumFilesOwner {
   /** The identity of a voter that has no files yet. */
   readonly newIdentity: () => VoterIdentity;
   /** The voters from the configuration. Used if the files are from an old release that did not store them. */
-  readonly configured: readonly Member[];
+  readonly configured: readonly RaftMember[];
   /** Called before a Raft term or vote is written to disk. */
   readonly beforePromise?: () => void;
   /** Opens the log with whatever is readable, even if durable entries are missing. Default: false. */
@@ -90,9 +97,9 @@ export interface QuorumStorageOptions extends QuorumFilesOwner {
 /** The initial state of the Raft core. */
 export interface StoredQuorum {
   readonly hardState: HardState;
-  readonly snapshot: Snapshot | undefined;
+  readonly snapshot: RaftStateSnapshot | undefined;
   /** The stored log entries. They start after the snapshot, or at index 1. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftLogEntry[];
 }
 
 const NEW_STATE: HardState = { term: toTerm(0), vote: undefined, commit: logIndex(0) };
@@ -106,11 +113,11 @@ export class QuorumStorage {
   readonly #deps: QuorumStorageDeps;
   readonly #options: QuorumStorageOptions;
   readonly #log: PartitionLog;
-  #durable: DurableMark;
+  #durable: RaftDurableMark;
   #identity: VoterIdentity;
   #hardState: HardState;
   /** The newest durable snapshot. The log may lack the entries that it covers. */
-  #snapshot: Snapshot | undefined;
+  #snapshot: RaftStateSnapshot | undefined;
   /** True during a write of Raft state, and after a failed one. It postpones repairs of the file `durable-mark`. */
   #isWriting = false;
   #isMarkDamaged = false;
@@ -126,7 +133,7 @@ export class QuorumStorage {
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       const message = `cannot open the metadata log in ${options.directory}: ${error.message}`;
-      throw new LogError(openErrorKindOf(error), message, { cause: error });
+      throw new LogError(logOpenErrorKindOf(error), message, { cause: error });
     }
   }
 
@@ -136,10 +143,10 @@ export class QuorumStorage {
     deps: QuorumStorageDeps,
     parts: {
       readonly log: PartitionLog;
-      readonly durable: DurableMark;
+      readonly durable: RaftDurableMark;
       readonly identity: VoterIdentity;
       readonly hardState: HardState;
-      readonly snapshot: Snapshot | undefined;
+      readonly snapshot: RaftStateSnapshot | undefined;
     },
   ) {
     this.#options = options;
@@ -173,32 +180,34 @@ export class QuorumStorage {
     const deps = this.#deps;
     const { directory } = this.#options;
     const names: string[] = [];
-    if (!isReadable(() => readDurableMark(deps, directory))) {
+    if (!isQuorumFileReadable(() => readDurableMark(deps, directory))) {
       this.#isMarkDamaged = true;
       this.#repairMark();
       names.push(DURABLE_MARK_FILE);
     }
-    if (!isReadable(() => readQuorumState(deps, { owner: this.#options, directory }))) {
+    if (!isQuorumFileReadable(() => readQuorumState(deps, { owner: this.#options, directory }))) {
       await this.#writeState();
       names.push(QUORUM_STATE_FILE);
     }
     const snapshot = this.#snapshot;
     if (snapshot === undefined) return names;
-    const name = checkpointName(snapshot.index, snapshot.term);
+    const name = raftSnapshotFileName(snapshot.index, snapshot.term);
     const path = `${directory}/${name}`;
-    const bytes = await runInSlices(readHintSteps(deps.disk, path), {
+    const bytes = await runStepsInTimeSlices(readRebuildableFileSteps(deps.disk, path), {
       yieldIfDue: () => undefined,
     });
-    const isIntact = isReadable(() => bytes && decodeCheckpointFile(bytes, deps.crc32c));
+    const isIntact = isQuorumFileReadable(
+      () => bytes && decodeRaftSnapshotFile(bytes, deps.crc32c),
+    );
     if (isIntact || snapshot !== this.#snapshot) return names;
-    replaceFileNow(deps.disk, path, encodeCheckpointFile(snapshot, deps.crc32c));
+    replaceFileDurablyBlocking(deps.disk, path, encodeRaftSnapshotFile(snapshot, deps.crc32c));
     return [...names, name];
   }
 
   #repairMark(): void {
     if (!this.#isMarkDamaged || this.#isWriting || !hasSpareDescriptors(this.#deps.disk)) return;
     const old = this.#durable;
-    this.#durable = DurableMark.create(this.#deps, this.#options.directory, old.mark);
+    this.#durable = RaftDurableMark.create(this.#deps, this.#options.directory, old.mark);
     this.#isMarkDamaged = false;
     old.close();
   }
@@ -213,11 +222,11 @@ export class QuorumStorage {
   }
 
   /**
-   * Writes and fsyncs the Raft core's output (`Ready` objects), in order. Calls must not overlap.
+   * Writes and fsyncs the Raft core's output (`RaftReady` objects), in order. Calls must not overlap.
    * If the disk was full or too many files were open, the same call may be retried. Any other failure is final, and is recorded
    * on disk so that the next startup treats the files as damaged.
    */
-  async write(readies: readonly Ready[]): Promise<void> {
+  async write(readies: readonly RaftReady[]): Promise<void> {
     try {
       this.#isWriting = true;
       await this.#write(readies);
@@ -243,7 +252,7 @@ export class QuorumStorage {
     }
   }
 
-  async #write(readies: readonly Ready[]): Promise<void> {
+  async #write(readies: readonly RaftReady[]): Promise<void> {
     const hardState = readies.findLast((ready) => ready.hardState !== undefined)?.hardState;
     if (hardState !== undefined) {
       assertValid(validateTerm(hardState.term));
@@ -276,12 +285,12 @@ export class QuorumStorage {
     return written;
   }
 
-  #append(entry: Entry): void {
-    assertValid(validateEntry(entry));
+  #append(entry: RaftLogEntry): void {
+    assertValid(validateRaftEntry(entry));
     // Skip an entry that an earlier attempt wrote before the disk became full.
     if (entry.index < this.#log.logEndOffset) return;
     const nowMs = this.#deps.clock.wallMs();
-    this.#log.appendAsFollower(entryToBatch(entry, this.#deps.crc32c), nowMs);
+    this.#log.appendAsFollower(raftEntryToBatch(entry, this.#deps.crc32c), nowMs);
   }
 
   async #truncate(from: LogIndex): Promise<void> {
@@ -289,7 +298,7 @@ export class QuorumStorage {
     this.#log.truncateTo(offsetOf(from));
   }
 
-  async #install(snapshot: Snapshot): Promise<void> {
+  async #install(snapshot: RaftStateSnapshot): Promise<void> {
     await this.saveSnapshot(snapshot);
     if (snapshot.index < this.#durable.mark.index) await this.#mark(snapshot.index);
     this.#log.truncateFullyAndStartAt(offsetOf(snapshot.index + 1));
@@ -311,12 +320,14 @@ export class QuorumStorage {
   }
 
   /** Writes the snapshot to disk durably, and then deletes the older snapshot files. */
-  async saveSnapshot(snapshot: Snapshot): Promise<void> {
+  async saveSnapshot(snapshot: RaftStateSnapshot): Promise<void> {
     const { directory } = this.#options;
     const { disk } = this.#deps;
-    await writeCheckpoint(this.#deps, directory, snapshot);
-    const name = checkpointName(snapshot.index, snapshot.term);
-    for (const other of await retryingOpens(disk, async () => checkpointNames(disk, directory))) {
+    await writeRaftSnapshotFile(this.#deps, directory, snapshot);
+    const name = raftSnapshotFileName(snapshot.index, snapshot.term);
+    for (const other of await retryOnDescriptorShortage(disk, async () =>
+      listRaftSnapshotFiles(disk, directory),
+    )) {
       if (other < name) disk.remove(`${directory}/${other}`);
     }
     if (snapshot.index > this.snapshotIndex) this.#snapshot = snapshot;
@@ -360,9 +371,9 @@ async function openStorage(
   const found = readQuorumState(deps, { owner: options, directory }) ?? makeState(options, deps);
   const acceptLoss = options.acceptLoss === true;
   const mark = found.isOld || acceptLoss ? undefined : markOf(options, deps);
-  const snapshot = readNewestCheckpoint(deps, directory);
+  const snapshot = readNewestRaftSnapshot(deps, directory);
   const problem = validateTerm(found.hardState.term);
-  if (problem !== undefined) throw damagedFileError(directory, problem);
+  if (problem !== undefined) throw damagedQuorumFileError(directory, problem);
   let isOpen = false;
   const log = openLog(directory, {
     ...deps,
@@ -385,8 +396,8 @@ async function openStorage(
     const isCurrent =
       mark?.failed === false && mark.index === last.index && mark.term === last.term;
     const durable = isCurrent
-      ? DurableMark.reopen(deps, directory, mark)
-      : DurableMark.create(deps, directory, { ...NO_DURABLE_POSITION, ...idOf(last) });
+      ? RaftDurableMark.reopen(deps, directory, mark)
+      : RaftDurableMark.create(deps, directory, { ...NO_DURABLE_POSITION, ...idOf(last) });
     // The file `durable-mark` names the last fsynced entry, so it had to be updated before the log
     // is emptied. Otherwise, after a crash, it could name a removed entry, which looks like data
     // loss.
@@ -404,21 +415,25 @@ async function openStorage(
   }
 }
 
-const NOTHING: EntryId = { index: logIndex(0), term: toTerm(0) };
+const NOTHING: RaftEntryId = { index: logIndex(0), term: toTerm(0) };
 
-const idOf = ({ index, term }: EntryId): EntryId => ({ index, term });
+const idOf = ({ index, term }: RaftEntryId): RaftEntryId => ({ index, term });
 
-function checkBeginning(first: Offset, snapshot: Snapshot | undefined, directory: string): void {
+function checkBeginning(
+  first: Offset,
+  snapshot: RaftStateSnapshot | undefined,
+  directory: string,
+): void {
   if (first <= (snapshot?.index ?? 0) + 1) return;
   const what = `the log starts at entry ${first}, but no snapshot covers the entries before it`;
-  throw damagedFileError(directory, what);
+  throw damagedQuorumFileError(directory, what);
 }
 
 /** Throws if the Raft log has lost synced entries. `mark` names the last entry known to have been synced. */
 function checkMark(
-  mark: DurablePosition,
-  inLog: readonly Entry[],
-  snapshot: Snapshot | undefined,
+  mark: DurableRaftPosition,
+  inLog: readonly RaftLogEntry[],
+  snapshot: RaftStateSnapshot | undefined,
   directory: string,
 ): void {
   if (mark.index <= (snapshot?.index ?? 0)) return;
@@ -428,24 +443,24 @@ function checkMark(
     entry === undefined
       ? `the log ends at entry ${inLog.at(-1)?.index ?? 0}, but entry ${mark.index} was durable`
       : `entry ${mark.index} has term ${entry.term}, but the durable one had term ${mark.term}`;
-  throw damagedFileError(directory, what);
+  throw damagedQuorumFileError(directory, what);
 }
 
-function checkEnd(last: EntryId, { commit, term }: HardState, directory: string): void {
+function checkEnd(last: RaftEntryId, { commit, term }: HardState, directory: string): void {
   if (last.index < commit) {
-    throw damagedFileError(
+    throw damagedQuorumFileError(
       directory,
       `the log ends at entry ${last.index}, but entry ${commit} was committed`,
     );
   }
   if (last.term > term) {
     const what = `the log has an entry of term ${last.term}, but quorum-state is at term ${term}`;
-    throw damagedFileError(directory, what);
+    throw damagedQuorumFileError(directory, what);
   }
 }
 
 /** Adjusts Raft's term, vote and commit index to a log that has lost the entries after `last`. */
-const lowered = ({ term, vote, commit }: HardState, last: EntryId): HardState => ({
+const lowered = ({ term, vote, commit }: HardState, last: RaftEntryId): HardState => ({
   term: toTerm(Math.max(term, last.term)),
   vote: last.term > term ? undefined : vote,
   commit: logIndex(Math.min(commit, last.index)),
@@ -472,13 +487,14 @@ function markOf(options: QuorumStorageOptions, deps: QuorumStorageDeps): Written
     mark = readDurableMark(deps, directory);
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    throw damagedFileError(directory, error.message, error);
+    throw damagedQuorumFileError(directory, error.message, error);
   }
-  if (mark === undefined) throw damagedFileError(directory, 'durable-mark is missing');
+  if (mark === undefined) throw damagedQuorumFileError(directory, 'durable-mark is missing');
   // The mark names the last durable entry, so the log is still refused if it lacks any.
-  if (mark.failed && hasDoubtfulFailures) runNow(refreshFiles(deps.disk, directory));
+  if (mark.failed && hasDoubtfulFailures)
+    runStepsBlocking(rewriteLogFilesInPlace(deps.disk, directory));
   else if (mark.failed) {
-    throw damagedFileError(
+    throw damagedQuorumFileError(
       directory,
       'a write or sync failed, so some of its data may not be on the disk',
     );
@@ -492,10 +508,10 @@ function makeState(options: QuorumStorageOptions, deps: QuorumStorageDeps): Load
   const names = deps.disk.list(directory).map(({ name }) => name);
   const [other] = names.filter((name) => name.endsWith('.log') || name.endsWith('.checkpoint'));
   if (other !== undefined) {
-    throw damagedFileError(directory, `it contains ${other}, but quorum-state is missing`);
+    throw damagedQuorumFileError(directory, `it contains ${other}, but quorum-state is missing`);
   }
   const identity = newIdentity();
-  DurableMark.create(deps, directory, NO_DURABLE_POSITION).close();
+  RaftDurableMark.create(deps, directory, NO_DURABLE_POSITION).close();
   writeQuorumStateSync(deps, { owner: options, directory }, identity, NEW_STATE);
   const parent = directory.slice(0, directory.lastIndexOf('/'));
   if (parent !== '') deps.disk.syncDirectoryNow(parent);
@@ -519,7 +535,7 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
     // `foreign` means that the log has an unexpected topic id. The file `quorum-state` has already
     // shown that the directory belongs to this node, so that id must be corrupt.
     if (error instanceof LogError && (error.kind === 'corrupt' || error.kind === 'foreign')) {
-      throw damagedFileError(directory, withoutAdvice(error), error);
+      throw damagedQuorumFileError(directory, withoutAdvice(error), error);
     }
     throw error;
   }
@@ -529,14 +545,14 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
 const withoutAdvice = (error: unknown): string =>
   messageOf(error).split(/\. Nothing was truncated|: move it away/)[0] ?? '';
 
-async function readEntries(log: PartitionLog, directory: string): Promise<Entry[]> {
-  const entries: Entry[] = [];
+async function readEntries(log: PartitionLog, directory: string): Promise<RaftLogEntry[]> {
+  const entries: RaftLogEntry[] = [];
   let at = log.localLogStartOffset;
   try {
     while (at < log.logEndOffset) {
       const bytes = await log.read(at, READ_BYTES, log.logEndOffset, true);
-      for (const entry of entriesOfBatches(bytes)) {
-        const problem = validateEntry(entry);
+      for (const entry of raftEntriesOfBatches(bytes)) {
+        const problem = validateRaftEntry(entry);
         if (problem !== undefined) throw new RangeError(problem);
         entries.push(entry);
         at = offsetOf(entry.index + 1);
@@ -546,7 +562,7 @@ async function readEntries(log: PartitionLog, directory: string): Promise<Entry[
     const isDamage =
       error instanceof RangeError || (error instanceof LogError && error.kind === 'corrupt');
     if (!isDamage) throw error;
-    throw damagedFileError(directory, withoutAdvice(error), error);
+    throw damagedQuorumFileError(directory, withoutAdvice(error), error);
   }
   return entries;
 }
@@ -556,9 +572,9 @@ async function readEntries(log: PartitionLog, directory: string): Promise<Entry[
  * before it had replaced the log with a snapshot from the leader.
  */
 function isReplacedBy(
-  snapshot: Snapshot | undefined,
+  snapshot: RaftStateSnapshot | undefined,
   log: PartitionLog,
-  entries: readonly Entry[],
+  entries: readonly RaftLogEntry[],
 ): boolean {
   if (snapshot === undefined) return false;
   const at = entries.find((entry) => entry.index === snapshot.index);

@@ -4,11 +4,11 @@ import type { BrokerId, LogIndex, Term, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { LogError } from '@relevo/log/files/log-error';
-import { makeConfiguration, withAddresses } from '@relevo/raft/configuration';
-import type { Configuration } from '@relevo/raft/configuration';
+import { makeRaftConfiguration, withRaftMemberAddresses } from '@relevo/raft/configuration';
+import type { RaftConfiguration } from '@relevo/raft/configuration';
 import type { RaftOptions } from '@relevo/raft/options';
-import type { PeerStatus } from '@relevo/raft/raft-node';
-import type { RoleName } from '@relevo/raft/ready';
+import type { RaftPeerStatus } from '@relevo/raft/raft-node';
+import type { RaftRoleName } from '@relevo/raft/ready';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
@@ -107,7 +107,7 @@ export interface QuorumScrubOptions {
 
 export interface QuorumStatus {
   readonly nodeId: BrokerId;
-  readonly role: RoleName | 'stopped';
+  readonly role: RaftRoleName | 'stopped';
   /** Whether this node leads the quorum, as last passed to the `onLeadership` callback. */
   readonly isLeader: boolean;
   readonly term: Term;
@@ -116,14 +116,14 @@ export interface QuorumStatus {
   readonly commitIndex: LogIndex;
   readonly appliedIndex: LogIndex;
   readonly lastIndex: LogIndex;
-  readonly configuration: Configuration;
+  readonly configuration: RaftConfiguration;
   /** Whether the latest change of the quorum's members is still uncommitted. */
   readonly isChangePending: boolean;
   /** Empty unless this node leads. */
   readonly peers: readonly QuorumPeer[];
 }
 
-export interface QuorumPeer extends PeerStatus {
+export interface QuorumPeer extends RaftPeerStatus {
   /** How long ago the leader last heard from this peer. */
   readonly silentForMs: number;
 }
@@ -148,7 +148,7 @@ export function staleDataDirectoryError(
 const DEFAULT_ELECTION_MS = 500;
 const DEFAULT_HEARTBEAT_MS = 100;
 /** The most bytes of Raft entries to send or apply at a time: enough to change about 6,000 partitions. */
-export const ENTRY_BATCH_BYTES_MAX: number = 256 * 2 ** 10;
+export const RAFT_ENTRY_BATCH_BYTES_MAX: number = 256 * 2 ** 10;
 
 /** Derives the Raft core's timeouts and size limits from the driver's options. */
 export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
@@ -158,8 +158,8 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
     heartbeatMs: Math.min(options.heartbeatIntervalMs ?? DEFAULT_HEARTBEAT_MS, minMs / 3),
     checkQuorumMs: 2 * minMs,
     transferTimeoutMs: 2 * minMs,
-    appendBytesMax: ENTRY_BATCH_BYTES_MAX,
-    committedBytesMax: ENTRY_BATCH_BYTES_MAX,
+    appendBytesMax: RAFT_ENTRY_BATCH_BYTES_MAX,
+    committedBytesMax: RAFT_ENTRY_BATCH_BYTES_MAX,
   };
 }
 
@@ -173,13 +173,14 @@ export function electionTimeoutFactor(options: RaftDriverOptions, factor: number
 }
 
 /** Returns the members and their current addresses. Before the cluster exists, returns the configured voters. */
-export function membersWithAddresses(
-  known: Configuration | undefined,
+export function quorumMembersWithAddresses(
+  known: RaftConfiguration | undefined,
   { voters }: RaftDriverOptions,
   addressOf: (id: BrokerId) => string | undefined,
-): Configuration {
-  if (known !== undefined && known.voters.length > 0) return withAddresses(known, addressOf);
-  return makeConfiguration(
+): RaftConfiguration {
+  if (known !== undefined && known.voters.length > 0)
+    return withRaftMemberAddresses(known, addressOf);
+  return makeRaftConfiguration(
     voters.map(({ id, address }) => ({
       id: brokerId(id),
       directoryId: UNKNOWN_DIRECTORY_ID,

@@ -1,6 +1,6 @@
 /**
  * Runs one voter of the metadata quorum. The Raft core (`@relevo/raft`) makes all decisions, but
- * does no I/O. This class feeds it events, and carries out its output (`Ready` objects) on the
+ * does no I/O. This class feeds it events, and carries out its output (`RaftReady` objects) on the
  * disk, the network and the controller's state machine:
  *
  *     stream, timer, call ──▶ core ──Ready──▶ send, apply, write ──durable──▶ core, send the rest
@@ -10,28 +10,28 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import type { Route, TimerHandle } from '@relevo/base/ports';
-import type { Member, MembershipChange } from '@relevo/raft/configuration';
-import type { Entry, Message } from '@relevo/raft/messages';
+import type { RaftMember, MembershipChange } from '@relevo/raft/configuration';
+import type { RaftLogEntry, RaftCoreMessage } from '@relevo/raft/messages';
 import type { RaftOptions } from '@relevo/raft/options';
 import { RaftNode } from '@relevo/raft/raft-node';
-import type { Ready, SoftState } from '@relevo/raft/ready';
+import type { RaftReady, SoftState } from '@relevo/raft/ready';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
-import { AddressBook } from './address-book.ts';
+import { QuorumAddressBook } from './address-book.ts';
 import { validateRaftPayloads } from './content-check.ts';
 import { VoterHandshakes } from './voter-handshakes.ts';
 import { LeaderlessMonitor } from './leaderless-monitor.ts';
-import { MembershipReconciler } from './membership-reconciler.ts';
+import { QuorumMembershipReconciler } from './membership-reconciler.ts';
 import type { PeerIncarnations } from './peer-incarnations.ts';
-import { PeerService } from './peer-service.ts';
+import { RaftPeerService } from './peer-service.ts';
 import { RaftPeers } from './raft-peers.ts';
 import { QuorumMetrics } from './quorum-metrics.ts';
 import { QuorumScrubber } from './quorum-scrubber.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import {
-  ENTRY_BATCH_BYTES_MAX,
+  RAFT_ENTRY_BATCH_BYTES_MAX,
   staleDataDirectoryError,
   raftOptions,
-  membersWithAddresses,
+  quorumMembersWithAddresses,
   electionTimeoutFactor,
 } from './quorum-types.ts';
 import type {
@@ -40,7 +40,7 @@ import type {
   RaftDriverOptions,
   QuorumStatus,
 } from './quorum-types.ts';
-import { ReadyWriter } from './ready-writer.ts';
+import { RaftReadyWriter } from './ready-writer.ts';
 import { raftRefusalError } from './refusals.ts';
 import type { RaftRefusal } from './refusals.ts';
 import { Snapshotter } from './snapshotter.ts';
@@ -68,9 +68,9 @@ export class RaftDriver {
   readonly #options: RaftDriverOptions;
   readonly #raft: Partial<RaftOptions>;
   readonly #calls = new PendingRaftRequests();
-  readonly #addressBook: AddressBook;
+  readonly #addressBook: QuorumAddressBook;
   readonly #peers: RaftPeers;
-  readonly #service: PeerService;
+  readonly #service: RaftPeerService;
   readonly #handshakes: VoterHandshakes;
   readonly #metrics: QuorumMetrics;
   readonly #leaderlessMonitor: LeaderlessMonitor;
@@ -80,10 +80,10 @@ export class RaftDriver {
   #peerIncarnations: PeerIncarnations | undefined;
   #stopping: Promise<void> | undefined;
   #core: RaftNode | undefined;
-  #writer: ReadyWriter | undefined;
+  #writer: RaftReadyWriter | undefined;
   #snapshots: Snapshotter | undefined;
   #scrubber: QuorumScrubber | undefined;
-  #membership: MembershipReconciler | undefined;
+  #membership: QuorumMembershipReconciler | undefined;
   #softState: SoftState | undefined;
   #reported: QuorumLeadership | undefined;
   /** The newest term whose leader has had its first entry applied here. */
@@ -103,7 +103,7 @@ export class RaftDriver {
     this.#deps = deps;
     this.#options = options;
     this.#raft = raftOptions(options);
-    this.#addressBook = new AddressBook(options, deps.known);
+    this.#addressBook = new QuorumAddressBook(options, deps.known);
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
     // If this node sees no leader, it may have been removed from the quorum. So it repeats its
     // handshake with all voters, which makes the leader add it again.
@@ -123,7 +123,7 @@ export class RaftDriver {
       },
     });
     this.#handshakes = new VoterHandshakes(deps, options, this.#addressBook);
-    this.#service = new PeerService(options, deps, {
+    this.#service = new RaftPeerService(options, deps, {
       closedBecause: () => CLOSED_BECAUSE[this.#state],
       isKnown: (id) => this.addressOf(id) !== undefined,
       problemWith: (message) => this.#problemWith(message),
@@ -181,7 +181,7 @@ export class RaftDriver {
     );
     this.#core = core;
     voter.attachCore(core);
-    this.#writer = new ReadyWriter(
+    this.#writer = new RaftReadyWriter(
       { ...this.#deps, storage },
       {
         onDurable: (ready) => this.#durable(ready),
@@ -197,7 +197,7 @@ export class RaftDriver {
       this.#options.scrub,
     );
     if (this.#stopping === undefined) this.#scrubber.start();
-    this.#membership = new MembershipReconciler(this.#deps, {
+    this.#membership = new QuorumMembershipReconciler(this.#deps, {
       voters: this.#options.voters,
       delayMs: this.#options.wipedVoterDelayMs,
       hasObservers: () => this.#deps.hasObservers?.() ?? false,
@@ -346,7 +346,7 @@ export class RaftDriver {
       commitIndex: status?.commitIndex ?? logIndex(0),
       appliedIndex: this.#appliedIndex,
       lastIndex: status?.lastIndex ?? logIndex(0),
-      configuration: membersWithAddresses(status?.configuration, this.#options, (id) =>
+      configuration: quorumMembersWithAddresses(status?.configuration, this.#options, (id) =>
         this.addressOf(id),
       ),
       isChangePending: status?.changePending ?? false,
@@ -369,7 +369,7 @@ export class RaftDriver {
 
   // ---------------------------------------------------------------------------------------------- driving
 
-  #problemWith(message: Message): string | undefined {
+  #problemWith(message: RaftCoreMessage): string | undefined {
     const core = this.#core;
     if (core === undefined) return undefined;
     const { term, from } = message;
@@ -380,7 +380,7 @@ export class RaftDriver {
     );
   }
 
-  #receive(message: Message): void {
+  #receive(message: RaftCoreMessage): void {
     this.#peers.heard(message.from.id);
     // Ignore a peer's messages until the peer has checked that this node was not restored from an
     // old backup. A leader skips this, because the voters that elected it have made that check.
@@ -395,7 +395,7 @@ export class RaftDriver {
   }
 
   /** Handles another node's handshake: stores its address and, on the leader, adds it to the quorum if needed. */
-  #onHandshake(peer: Member): void {
+  #onHandshake(peer: RaftMember): void {
     this.#addressBook.introduced(peer);
     if (this.#softState?.role !== 'leader') return;
     this.#stepCore((core, nowMs) => this.#membership?.onHandshake(peer, core.configuration, nowMs));
@@ -432,7 +432,7 @@ export class RaftDriver {
     this.#pumping = true;
     try {
       let appliedBytes = 0;
-      while (this.#state === 'running' && appliedBytes < ENTRY_BATCH_BYTES_MAX) {
+      while (this.#state === 'running' && appliedBytes < RAFT_ENTRY_BATCH_BYTES_MAX) {
         this.#commitMembers(core);
         const history = this.#storage?.identity.history ?? '';
         if (this.#addressBook.update(core.configuration, history)) this.meetVoters();
@@ -442,7 +442,7 @@ export class RaftDriver {
         this.#processReady(ready);
         for (const { data } of ready.committed) appliedBytes += data.length;
       }
-      if (appliedBytes >= ENTRY_BATCH_BYTES_MAX) this.#schedulePump();
+      if (appliedBytes >= RAFT_ENTRY_BATCH_BYTES_MAX) this.#schedulePump();
       if (this.#state === 'running') this.#armTimer(core);
     } catch (error) {
       this.#fail(error);
@@ -451,7 +451,7 @@ export class RaftDriver {
     }
   }
 
-  #processReady(ready: Ready): void {
+  #processReady(ready: RaftReady): void {
     this.#peers.send(ready.messages);
     if (ready.committed.length > 0) this.#apply(ready.committed);
     if (ready.softState !== undefined) this.#roleChanged(ready.softState);
@@ -462,7 +462,7 @@ export class RaftDriver {
     this.#writer?.add(ready);
   }
 
-  #durable(ready: Ready): void {
+  #durable(ready: RaftReady): void {
     const core = this.#core;
     if (core === undefined || this.#state !== 'running') return;
     try {
@@ -482,7 +482,7 @@ export class RaftDriver {
     this.#pump();
   }
 
-  #apply(entries: readonly Entry[]): void {
+  #apply(entries: readonly RaftLogEntry[]): void {
     this.#deps.onCommitted(
       entries.map(({ index, term, kind, data }) => ({
         index,

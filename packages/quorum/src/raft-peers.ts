@@ -9,10 +9,10 @@ import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connec
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import type { Message } from '@relevo/raft/messages';
+import type { RaftCoreMessage } from '@relevo/raft/messages';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { PeerLink } from './peer-link.ts';
+import { RaftPeerLink } from './peer-link.ts';
 
 export interface RaftPeersDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly clock: Clock;
@@ -39,7 +39,7 @@ const PROBE_AGAIN_MS: readonly number[] = [30, 100];
 
 interface Peer {
   readonly id: BrokerId;
-  link: PeerLink | undefined;
+  link: RaftPeerLink | undefined;
   /** Whether the peer has sent something since its stream last broke. */
   isUp: boolean;
   probing: boolean;
@@ -56,7 +56,7 @@ export class RaftPeers {
     this.#options = options;
   }
 
-  send(messages: readonly Message[]): void {
+  send(messages: readonly RaftCoreMessage[]): void {
     for (const message of messages) {
       if (!this.#closed) this.#linkTo(message.to.id)?.send(message);
     }
@@ -128,7 +128,7 @@ export class RaftPeers {
     return peer;
   }
 
-  #linkTo(id: BrokerId): PeerLink | undefined {
+  #linkTo(id: BrokerId): RaftPeerLink | undefined {
     const { nodeId, clusterId, addressOf } = this.#options;
     const address = addressOf(id);
     if (address === undefined || id === nodeId) return undefined;
@@ -137,7 +137,7 @@ export class RaftPeers {
       peer.link.close();
       peer.link = undefined;
     }
-    peer.link ??= new PeerLink(this.#deps, {
+    peer.link ??= new RaftPeerLink(this.#deps, {
       peer: id,
       address,
       clusterId,

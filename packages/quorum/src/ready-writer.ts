@@ -1,11 +1,11 @@
 /**
- * Writes the Raft core's output (`Ready` objects) to disk, asynchronously and in order. Those that
+ * Writes the Raft core's output (`RaftReady` objects) to disk, asynchronously and in order. Those that
  * arrive during a write are batched into the next write. Retries if the disk is full or too
  * many files are open; after any other failure it accepts nothing more (invariant L3).
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
-import type { Ready } from '@relevo/raft/ready';
+import type { RaftReady } from '@relevo/raft/ready';
 import { isDiskFullError } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import { lacksDescriptors } from '@relevo/log/files/log-error';
@@ -19,28 +19,28 @@ export interface ReadyWriterDeps {
   readonly storage: QuorumStorage;
 }
 
-export interface ReadyWriterEvents {
+export interface RaftReadyWriterEvents {
   /** Called for each Ready, in order. */
-  readonly onDurable: (ready: Ready) => void;
+  readonly onDurable: (ready: RaftReady) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
-export class ReadyWriter {
+export class RaftReadyWriter {
   readonly #deps: ReadyWriterDeps;
-  readonly #events: ReadyWriterEvents;
-  readonly #queue: Ready[] = [];
+  readonly #events: RaftReadyWriterEvents;
+  readonly #queue: RaftReady[] = [];
   #writingSinceMs: number | undefined;
   #retry: TimerHandle | undefined;
   #idle: (() => void)[] = [];
   #stopped = false;
 
-  constructor(deps: ReadyWriterDeps, events: ReadyWriterEvents) {
+  constructor(deps: ReadyWriterDeps, events: RaftReadyWriterEvents) {
     this.#deps = deps;
     this.#events = events;
   }
 
   /** Queues the Raft core's output for writing. If there is nothing to write, `onDurable` may run at once. */
-  add(ready: Ready): void {
+  add(ready: RaftReady): void {
     if (this.#stopped) return;
     if (this.#writingSinceMs === undefined && !needsWrite(ready)) {
       this.#events.onDurable(ready);
@@ -81,7 +81,7 @@ export class ReadyWriter {
     this.#nowIdle();
   }
 
-  #durable(ready: Ready): void {
+  #durable(ready: RaftReady): void {
     // Mark the writer as busy while `onDurable` runs. Any Raft output that this callback adds is
     // then queued, and cannot be reported as durable ahead of earlier output.
     this.#writingSinceMs = this.#deps.clock.monotonicMs();
@@ -89,7 +89,7 @@ export class ReadyWriter {
     this.#writingSinceMs = undefined;
   }
 
-  #failed(error: unknown, readies: readonly Ready[]): void {
+  #failed(error: unknown, readies: readonly RaftReady[]): void {
     if (!(isDiskFullError(error) || lacksDescriptors(error)) || this.#stopped) {
       this.#stopped = true;
       this.#nowIdle();
@@ -114,7 +114,7 @@ export class ReadyWriter {
   }
 }
 
-const needsWrite = (ready: Ready): boolean =>
+const needsWrite = (ready: RaftReady): boolean =>
   ready.hardState !== undefined ||
   ready.snapshot !== undefined ||
   ready.truncateFrom !== undefined ||

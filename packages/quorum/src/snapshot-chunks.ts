@@ -4,14 +4,14 @@
  */
 import { concatBytes } from '@relevo/base/bytes';
 import { logIndex, term as toTerm } from '@relevo/base/ids';
-import { decodeConfiguration, encodeConfiguration } from '@relevo/raft/configuration';
-import type { InstallSnapshot, Message, Snapshot } from '@relevo/raft/messages';
+import { decodeRaftConfiguration, encodeRaftConfiguration } from '@relevo/raft/configuration';
+import type { InstallSnapshot, RaftCoreMessage, RaftStateSnapshot } from '@relevo/raft/messages';
 import type { RaftMessage, RaftSnapshotRequest } from '@relevo/rpc/gen/cluster/raft';
 import {
-  MalformedMessage,
+  MalformedRaftMessageError,
   decodeOrMalformed,
-  envelopeFromWire,
-  envelopeToWire,
+  raftEnvelopeFromWire,
+  raftEnvelopeToWire,
 } from './quorum-messages.ts';
 
 /** The size of a snapshot piece. It is small, because on a slow link other messages wait behind a few pieces. */
@@ -21,9 +21,9 @@ const PIECE_BYTES_MIN = 16 * 1024;
 /** Larger snapshots are refused as invalid. */
 export const SNAPSHOT_BYTES_MAX: number = 2 ** 30;
 
-export type SnapshotMessage = Message & { readonly body: InstallSnapshot };
+export type SnapshotMessage = RaftCoreMessage & { readonly body: InstallSnapshot };
 
-export const isSnapshot = (message: Message): message is SnapshotMessage =>
+export const isRaftSnapshotMessage = (message: RaftCoreMessage): message is SnapshotMessage =>
   message.body.kind === 'snapshot';
 
 /** Splits a snapshot into wire messages. Even an empty snapshot yields one. */
@@ -32,7 +32,7 @@ export function* splitSnapshot(
   message: SnapshotMessage,
 ): Generator<RaftMessage> {
   const { index, term, configuration, data } = message.body.snapshot;
-  const membership = encodeConfiguration(configuration);
+  const membership = encodeRaftConfiguration(configuration);
   for (let offset = 0; offset === 0 || offset < data.length; offset += SNAPSHOT_CHUNK_BYTES) {
     const value: RaftSnapshotRequest = {
       lastIndex: index,
@@ -42,7 +42,7 @@ export function* splitSnapshot(
       offset,
       totalBytes: data.length,
     };
-    yield envelopeToWire(clusterId, message, { case: 'snapshotRequest', value });
+    yield raftEnvelopeToWire(clusterId, message, { case: 'snapshotRequest', value });
   }
 }
 
@@ -54,7 +54,7 @@ export class SnapshotAssembler {
   #index = -1;
 
   /** Adds a chunk, and returns the whole snapshot after the last one. Throws MalformedMessage for a bad chunk. */
-  addChunk(wire: RaftMessage, piece: RaftSnapshotRequest): Message | undefined {
+  addChunk(wire: RaftMessage, piece: RaftSnapshotRequest): RaftCoreMessage | undefined {
     const { offset, totalBytes, data, lastIndex } = piece;
     if (offset === 0) this.#begin(lastIndex, totalBytes);
     const isLast = offset + data.length === totalBytes;
@@ -63,7 +63,9 @@ export class SnapshotAssembler {
       offset + data.length <= totalBytes &&
       (data.length >= PIECE_BYTES_MIN || isLast);
     if (lastIndex !== this.#index || totalBytes !== this.#totalBytes || !fits) {
-      throw new MalformedMessage(`piece ${offset} of snapshot ${lastIndex} does not continue it`);
+      throw new MalformedRaftMessageError(
+        `piece ${offset} of snapshot ${lastIndex} does not continue it`,
+      );
     }
     // Copy the chunk, so that its receive buffer can be freed. Do not allocate the whole snapshot
     // up front, because the sender's `totalBytes` cannot be trusted.
@@ -72,12 +74,12 @@ export class SnapshotAssembler {
     if (this.#received < totalBytes) return undefined;
     const snapshot = decodeOrMalformed(() => this.#assemble(piece));
     this.#begin(-1, 0);
-    return { ...envelopeFromWire(wire), body: { kind: 'snapshot', snapshot } };
+    return { ...raftEnvelopeFromWire(wire), body: { kind: 'snapshot', snapshot } };
   }
 
   #begin(index: number, totalBytes: number): void {
     if (totalBytes < 0 || totalBytes > SNAPSHOT_BYTES_MAX) {
-      throw new MalformedMessage(`a snapshot of ${totalBytes} bytes is too large`);
+      throw new MalformedRaftMessageError(`a snapshot of ${totalBytes} bytes is too large`);
     }
     this.#index = index;
     this.#totalBytes = totalBytes;
@@ -85,11 +87,11 @@ export class SnapshotAssembler {
     this.#received = 0;
   }
 
-  #assemble({ lastIndex, lastTerm, membership }: RaftSnapshotRequest): Snapshot {
+  #assemble({ lastIndex, lastTerm, membership }: RaftSnapshotRequest): RaftStateSnapshot {
     return {
       index: logIndex(lastIndex),
       term: toTerm(lastTerm),
-      configuration: decodeConfiguration(membership),
+      configuration: decodeRaftConfiguration(membership),
       data: concatBytes(this.#chunks),
     };
   }

@@ -4,7 +4,7 @@
  */
 import type { LogIndex } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { Entry, Snapshot } from '@relevo/raft/messages';
+import type { RaftLogEntry, RaftStateSnapshot } from '@relevo/raft/messages';
 import type { RaftNode } from '@relevo/raft/raft-node';
 import type { QuorumStorage } from './quorum-storage.ts';
 
@@ -47,7 +47,7 @@ export class Snapshotter {
   }
 
   /** Counts entries that the state machine has applied, and starts a snapshot if one is due. */
-  applied(entries: readonly Entry[]): void {
+  applied(entries: readonly RaftLogEntry[]): void {
     this.#entries += entries.length;
     for (const { data } of entries) this.#bytes += data.length;
     const { snapshotEntries = DEFAULT_ENTRIES, snapshotBytes = this.#defaultBytes } = this.#options;
@@ -91,7 +91,7 @@ export class Snapshotter {
   }
 
   async #save(
-    metadata: Omit<Snapshot, 'data'>,
+    metadata: Omit<RaftStateSnapshot, 'data'>,
     taken: Uint8Array | Promise<Uint8Array>,
   ): Promise<void> {
     const { storage, core, logger } = this.#deps;

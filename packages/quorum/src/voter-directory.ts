@@ -29,16 +29,19 @@ import {
   decodeCheckpoint,
   encodeCheckpoint,
   readFileIfReadable,
-  replaceFileNow,
+  replaceFileDurablyBlocking,
 } from '@relevo/log/files/checkpoint-file';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { LogError, isUnreadable, openErrorKindOf } from '@relevo/log/files/log-error';
-import type { Member } from '@relevo/raft/configuration';
-import { QUORUM_STATE_FILE, damagedFileError } from './quorum-files.ts';
+import { LogError, isUnreadableDiskError, logOpenErrorKindOf } from '@relevo/log/files/log-error';
+import type { RaftMember } from '@relevo/raft/configuration';
+import { QUORUM_STATE_FILE, damagedQuorumFileError } from './quorum-files.ts';
 import type { VoterIdentity } from './quorum-files.ts';
 import { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
-import { retryingOpens, hasSpareDescriptors } from '@relevo/log/files/descriptor-reserve';
+import {
+  retryOnDescriptorShortage,
+  hasSpareDescriptors,
+} from '@relevo/log/files/descriptor-reserve';
 
 const VOTER_FILE = 'quorum-voter';
 /** These files count the voter's restarts, to detect a restored backup. There are two, in case one is damaged. */
@@ -49,7 +52,7 @@ const START = 'starts ';
 const INCARNATIONS_MAX = 200;
 const SET_ASIDE = `${QUORUM_DIRECTORY}.damaged`;
 
-export interface VoterDirectoryOptions {
+export interface VoterDataDirectoryOptions {
   /** The data directory, without a trailing slash. */
   readonly root: string;
   readonly clusterId: string;
@@ -58,7 +61,7 @@ export interface VoterDirectoryOptions {
   readonly directoryId: Uuid;
   readonly newDirectoryId: () => Uuid;
   /** The cluster's initial voters, from the node's configuration. */
-  readonly configured: readonly Member[];
+  readonly configured: readonly RaftMember[];
   /** As far as this node knows, no other node votes. */
   readonly isSole: boolean;
   /** For the only voter of a cluster: accept everything readable of a damaged log. */
@@ -78,17 +81,17 @@ export interface OpenedVoter {
 
 /** The files are damaged, or the disk cannot read them. */
 const isLost = ({ kind, cause }: LogError): boolean =>
-  kind === 'corrupt' || (isUnreadable(cause) && cause.code === 'IO');
+  kind === 'corrupt' || (isUnreadableDiskError(cause) && cause.code === 'IO');
 
-export class VoterDirectory {
-  readonly #options: VoterDirectoryOptions;
+export class VoterDataDirectory {
+  readonly #options: VoterDataDirectoryOptions;
   readonly #deps: QuorumStorageDeps;
   #hasVoterMarker: boolean;
   /** How many times this voter has been started, including the current run. */
   #start = 1;
   #incarnations: readonly string[] = [];
 
-  constructor(options: VoterDirectoryOptions, deps: QuorumStorageDeps) {
+  constructor(options: VoterDataDirectoryOptions, deps: QuorumStorageDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#hasVoterMarker = deps.disk.exists(this.#markerPath);
@@ -105,7 +108,7 @@ export class VoterDirectory {
    * disk fails.
    */
   open(): Promise<OpenedVoter> {
-    return retryingOpens(this.#deps.disk, () => this.#openOrReplace());
+    return retryOnDescriptorShortage(this.#deps.disk, () => this.#openOrReplace());
   }
 
   async #openOrReplace(): Promise<OpenedVoter> {
@@ -132,7 +135,7 @@ export class VoterDirectory {
     const { disk } = this.#deps;
     if (!this.#hasVoterMarker && !this.#options.hasPartitions) return;
     if (!disk.exists(`${this.#directory}/${QUORUM_STATE_FILE}`)) {
-      throw damagedFileError(this.#directory, 'the files of the voter are gone');
+      throw damagedQuorumFileError(this.#directory, 'the files of the voter are gone');
     }
     if (!this.#hasVoterMarker) return;
     const own = this.#lastStart().number;
@@ -140,7 +143,7 @@ export class VoterDirectory {
     this.#start = Math.max(own, noted) + 1;
     if (own >= noted) return;
     const message = `it is an older copy: it is from start ${own} of the voter, which has started ${noted} times`;
-    throw damagedFileError(this.#directory, message);
+    throw damagedQuorumFileError(this.#directory, message);
   }
 
   #rejoin(error: LogError): Promise<OpenedVoter> {
@@ -218,10 +221,10 @@ export class VoterDirectory {
     const { disk } = this.#deps;
     const start = `${START}${this.#start}`;
     for (const path of this.#startPaths) {
-      replaceFileNow(disk, path, encodeCheckpoint([start, ...this.#incarnations]));
+      replaceFileDurablyBlocking(disk, path, encodeCheckpoint([start, ...this.#incarnations]));
     }
     const text = `This node is a voter; if ${QUORUM_DIRECTORY}/ is missing, its log is lost.`;
-    replaceFileNow(disk, this.#markerPath, encodeCheckpoint([text, start]));
+    replaceFileDurablyBlocking(disk, this.#markerPath, encodeCheckpoint([text, start]));
   }
 
   /** Deletes the damaged Raft directories that were renamed earlier. Call it once the node has rejoined. */
@@ -269,7 +272,7 @@ export class VoterDirectory {
     } catch (error) {
       await opened.storage.close();
       if (!(error instanceof DiskError)) throw error;
-      const kind = openErrorKindOf(error);
+      const kind = logOpenErrorKindOf(error);
       const message = `cannot record the start of the voter in ${directory}: ${error.message}`;
       throw new LogError(kind, message, { cause: error });
     }

@@ -41,10 +41,10 @@ import type {
   Timers,
   Transport,
 } from '@relevo/base/ports';
-import { INTRODUCTION_RETRY, backoffMs } from '@relevo/base/retry';
+import { VOTER_INTRODUCTION_RETRY, backoffMs } from '@relevo/base/retry';
 import { directoryIdOf } from '@relevo/raft/configuration';
-import type { Member } from '@relevo/raft/configuration';
-import { isMemberAddress } from '@relevo/raft/message-check';
+import type { RaftMember } from '@relevo/raft/configuration';
+import { isValidRaftMemberAddress } from '@relevo/raft/message-check';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
@@ -56,7 +56,7 @@ import {
 } from '@relevo/rpc/gen/cluster/raft';
 import type { IntroduceRequest, IntroduceResponse, VoterKey } from '@relevo/rpc/gen/cluster/raft';
 import { authenticatedNodeOf } from '@relevo/base/node-caller';
-import type { AddressBook } from './address-book.ts';
+import type { QuorumAddressBook } from './address-book.ts';
 
 export type VoterCondition = 'new' | 'started' | 'lost';
 
@@ -68,14 +68,14 @@ export interface HandshakeVoter {
   history(): string;
   isMember(key: ReplicaKey): boolean;
   /** Agrees to create a cluster with these voters, and stores that on disk. Returns false if this node refuses. */
-  bind(members: readonly Member[]): Promise<boolean>;
+  bind(members: readonly RaftMember[]): Promise<boolean>;
   /** Called when a new cluster has been created: all of its initial voters have agreed to this member list. */
-  founded(members: readonly Member[]): void;
+  founded(members: readonly RaftMember[]): void;
   term(): Term;
   /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
   hasTerm(peer: BrokerId, term: number): void;
   /** Called when another voter has sent its identity and state in a handshake. */
-  met(peer: Member, condition: VoterCondition, history: string): void;
+  met(peer: RaftMember, condition: VoterCondition, history: string): void;
   /** One id for each time that the node was started with this log, oldest first, including the current run. */
   incarnations(): readonly string[];
   /**
@@ -136,7 +136,7 @@ interface Peer {
 export class VoterHandshakes {
   readonly #deps: VoterHandshakesDeps;
   readonly #options: VoterHandshakesOptions;
-  readonly #addressBook: AddressBook;
+  readonly #addressBook: QuorumAddressBook;
   /** True if this node takes part in founding the cluster when none exists yet. */
   readonly isFounder: boolean;
   #peers: readonly Peer[] = [];
@@ -151,7 +151,7 @@ export class VoterHandshakes {
   #warned: { readonly hint: string; readonly atMs: number } | undefined;
   #closed = false;
 
-  constructor(deps: VoterHandshakesDeps, options: VoterHandshakesOptions, book: AddressBook) {
+  constructor(deps: VoterHandshakesDeps, options: VoterHandshakesOptions, book: QuorumAddressBook) {
     this.#deps = deps;
     this.#options = options;
     this.#addressBook = book;
@@ -248,7 +248,7 @@ export class VoterHandshakes {
     this.#untried.delete(peer.id);
     if (this.#untried.size === 0) for (const tell of this.#tried.splice(0)) tell();
     if (answer === undefined) {
-      const waitMs = backoffMs(INTRODUCTION_RETRY, peer.failures, this.#deps.random);
+      const waitMs = backoffMs(VOTER_INTRODUCTION_RETRY, peer.failures, this.#deps.random);
       peer.failures++;
       this.#askAfter(peer, waitMs);
       return;
@@ -268,7 +268,7 @@ export class VoterHandshakes {
     return knowsUs && voter !== undefined && voter.isMember(voter.key) && voter.isMember(key);
   }
 
-  async #ask(peer: Peer, founders: readonly Member[]): Promise<Answer | undefined> {
+  async #ask(peer: Peer, founders: readonly RaftMember[]): Promise<Answer | undefined> {
     const voter = this.#voter;
     if (voter === undefined || this.#closed) return undefined;
     const { clusterId, nodeId } = this.#options;
@@ -339,9 +339,9 @@ export class VoterHandshakes {
   }
 
   /** Returns a new cluster's initial voters, or undefined until each has reported that it is in no cluster yet. */
-  #initialVoters(voter: HandshakeVoter): readonly Member[] | undefined {
+  #initialVoters(voter: HandshakeVoter): readonly RaftMember[] | undefined {
     const { voters, nodeId } = this.#options;
-    const members: Member[] = [];
+    const members: RaftMember[] = [];
     let unknown = 0;
     for (const { id, address } of voters) {
       const answer = this.#peers.find((peer) => peer.id === id)?.answer;
@@ -358,7 +358,7 @@ export class VoterHandshakes {
     return unknown === 0 ? members : undefined;
   }
 
-  async #bootstrapCluster(voter: HandshakeVoter, founders: readonly Member[]): Promise<void> {
+  async #bootstrapCluster(voter: HandshakeVoter, founders: readonly RaftMember[]): Promise<void> {
     if (!(await voter.bind(founders))) return;
     const asked = this.#peers.filter(
       ({ id, answer }) => answer?.condition === 'new' && founders.some((one) => one.id === id),
@@ -424,7 +424,7 @@ export class VoterHandshakes {
       return `this is node ${nodeId}; check node.id and controller.quorum.voters`;
     }
     const isListed = voters.some(({ id }) => id === request.from);
-    if (!isListed && (request.from < 0 || !isMemberAddress(request.address))) {
+    if (!isListed && (request.from < 0 || !isValidRaftMemberAddress(request.address))) {
       return `node ${request.from} is not in controller.quorum.voters here, and has no valid address`;
     }
     if (

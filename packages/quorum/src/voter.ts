@@ -4,23 +4,23 @@ import type { BrokerId, Term, Uuid } from '@relevo/base/ids';
 import type { Logger, Random } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import {
-  encodeConfiguration,
-  findMember,
+  encodeRaftConfiguration,
+  findRaftMember,
   matchesReplica,
-  makeConfiguration,
+  makeRaftConfiguration,
 } from '@relevo/raft/configuration';
-import type { Configuration, Member } from '@relevo/raft/configuration';
+import type { RaftConfiguration, RaftMember } from '@relevo/raft/configuration';
 import { sameReplica } from '@relevo/raft/core';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
-import type { Entry } from '@relevo/raft/messages';
+import type { RaftLogEntry } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftNode } from '@relevo/raft/raft-node';
-import type { HardState, Ready } from '@relevo/raft/ready';
+import type { HardState, RaftReady } from '@relevo/raft/ready';
 import type { HandshakeVoter, VoterCondition } from './voter-handshakes.ts';
 import { PeerIncarnations } from './peer-incarnations.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
 import { isTermNearMax } from './term-growth-limiter.ts';
-import { VoterDirectory } from './voter-directory.ts';
+import { VoterDataDirectory } from './voter-directory.ts';
 import type { OpenedVoter } from './voter-directory.ts';
 
 export interface VoterOptions {
@@ -40,17 +40,17 @@ export interface VoterOptions {
 
 export interface VoterDeps extends OpenedVoter {
   readonly logger: Logger;
-  readonly directory: VoterDirectory;
+  readonly directory: VoterDataDirectory;
   readonly memory: PeerIncarnations;
 }
 
-/** Opens the files of the voter; see `VoterDirectory.open` for the errors. */
+/** Opens the files of the voter; see `VoterDataDirectory.open` for the errors. */
 export async function openVoter(
   options: VoterOptions,
   deps: QuorumStorageDeps & { readonly random: Random },
 ): Promise<VoterDeps> {
   const { nodeId, clusterId, directoryId, directory: root, voters } = options;
-  const directory = new VoterDirectory(
+  const directory = new VoterDataDirectory(
     {
       root,
       clusterId,
@@ -77,9 +77,9 @@ export async function openVoter(
 
 export interface VoterEvents {
   /** Called when all founding voters have agreed on the cluster's first members. */
-  readonly onFounded: (members: Configuration) => void;
+  readonly onFounded: (members: RaftConfiguration) => void;
   /** Called when a voter has introduced itself, unless its log belongs to a different quorum. */
-  readonly onMet: (peer: Member) => void;
+  readonly onMet: (peer: RaftMember) => void;
   /** Called when a peer has detected that this node's Raft log was restored from an old backup. */
   readonly onOlderCopy: (peer: BrokerId, laterIncarnation: string) => void;
   /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
@@ -113,9 +113,9 @@ export class Voter implements HandshakeVoter {
   }
 
   /** The cluster's initial voters. Empty until all of them have agreed on that list. */
-  initialVoters(): Configuration {
+  initialVoters(): RaftConfiguration {
     const { founding } = this.#deps.storage.identity;
-    return makeConfiguration(founding?.agreed === true ? founding.members : []);
+    return makeRaftConfiguration(founding?.agreed === true ? founding.members : []);
   }
 
   condition(): VoterCondition {
@@ -139,11 +139,11 @@ export class Voter implements HandshakeVoter {
 
   isMember(key: ReplicaKey): boolean {
     const member =
-      this.#core === undefined ? undefined : findMember(this.#core.configuration, key.id);
+      this.#core === undefined ? undefined : findRaftMember(this.#core.configuration, key.id);
     return member !== undefined && matchesReplica(member.member, key);
   }
 
-  async bind(members: readonly Member[]): Promise<boolean> {
+  async bind(members: readonly RaftMember[]): Promise<boolean> {
     const { storage, directory } = this.#deps;
     const { founding } = storage.identity;
     const hasUs = members.some((member) => sameReplica(member, this.key));
@@ -162,7 +162,7 @@ export class Voter implements HandshakeVoter {
     return this.condition() === 'new' && bound !== undefined && sameMembers(bound.members, members);
   }
 
-  founded(members: readonly Member[]): void {
+  founded(members: readonly RaftMember[]): void {
     const { storage, logger } = this.#deps;
     const bound = storage.identity.founding;
     if (bound === undefined || !sameMembers(bound.members, members)) return;
@@ -172,10 +172,10 @@ export class Voter implements HandshakeVoter {
     logger.info('created the cluster with these controllers', {
       voters: members.map(({ id }) => id),
     });
-    this.#events.onFounded(makeConfiguration(members));
+    this.#events.onFounded(makeRaftConfiguration(members));
   }
 
-  met(peer: Member, condition: VoterCondition, history: string): void {
+  met(peer: RaftMember, condition: VoterCondition, history: string): void {
     const { storage, logger } = this.#deps;
     const ours = this.history();
     if (condition === 'started' && history !== '' && history !== ours) {
@@ -229,11 +229,11 @@ export class Voter implements HandshakeVoter {
     // safe here, because all other voters that saw them are being removed from the quorum.
     const base = isTermNearMax(hardState.term) ? (last?.term ?? 0) : hardState.term;
     const term = toTerm(base + 1);
-    const entry: Entry = {
+    const entry: RaftLogEntry = {
       index: logIndex((last?.index ?? 0) + 1),
       term,
       kind: 'configuration',
-      data: encodeConfiguration(makeConfiguration(members)),
+      data: encodeRaftConfiguration(makeRaftConfiguration(members)),
     };
     const state: HardState = { term, vote: this.key, commit: hardState.commit };
     await storage.write([{ ...NOTHING, hardState: state, entries: [entry] }]);
@@ -244,7 +244,7 @@ export class Voter implements HandshakeVoter {
   }
 }
 
-const NOTHING: Ready = {
+const NOTHING: RaftReady = {
   id: 0,
   hardState: undefined,
   snapshot: undefined,
@@ -263,5 +263,5 @@ const sameMembers = (some: readonly ReplicaKey[], others: readonly ReplicaKey[])
   some.every((one) => others.some((other) => sameReplica(one, other)));
 
 /** Derives a new quorum's unique id, by taking the data directory id of the member with the lowest node id. */
-const historyOf = (members: readonly Member[]): string =>
+const historyOf = (members: readonly RaftMember[]): string =>
   members.toSorted((a, b) => a.id - b.id)[0]?.directoryId ?? '';

@@ -1,4 +1,4 @@
-import { overwrite } from '@relevo/log/files/checkpoint-file';
+import { overwriteFileAndKeepOpen } from '@relevo/log/files/checkpoint-file';
 import { expect, test } from 'vitest';
 import { METADATA, QuorumWorld } from './quorum-world.ts';
 import type { Voter } from './quorum-world.ts';
@@ -198,7 +198,7 @@ test('the only voter of a cluster refuses an older copy of its log', async () =>
     await it.boot(1);
     await it.untilLed();
     await voter.process.kill({ unsynced: 'lose' });
-    for (const [path, bytes] of older) overwrite(disk.port(), path, bytes).close();
+    for (const [path, bytes] of older) overwriteFileAndKeepOpen(disk.port(), path, bytes).close();
     await it.boot(1);
     expect(String(voter.startError)).toContain('it is an older copy');
   });

@@ -3,17 +3,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, logIndex, term, uuidFromBytes } from '@relevo/base/ids';
-import { makeConfiguration } from '@relevo/raft/configuration';
-import type { Entry, EntryKind, Snapshot } from '@relevo/raft/messages';
-import type { HardState, Ready } from '@relevo/raft/ready';
+import { makeRaftConfiguration } from '@relevo/raft/configuration';
+import type { RaftLogEntry, RaftEntryKind, RaftStateSnapshot } from '@relevo/raft/messages';
+import type { HardState, RaftReady } from '@relevo/raft/ready';
 import { crc32c } from '@relevo/record/crc32c';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { QuorumStorage } from '#compiled/quorum-storage';
 import type { VoterIdentity } from '#compiled/quorum-files';
 import type { StoredQuorum } from '#compiled/quorum-storage';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-const ports = createPorts({ logger: { level: 'silent' } });
+const ports = createIoPorts({ logger: { level: 'silent' } });
 let root = '';
 let directory = '';
 let storage: QuorumStorage;
@@ -57,8 +57,8 @@ const entry = (
   index: number,
   ofTerm: number,
   text = `e${index}`,
-  kind: EntryKind = 'data',
-): Entry => ({
+  kind: RaftEntryKind = 'data',
+): RaftLogEntry => ({
   index: logIndex(index),
   term: term(ofTerm),
   kind,
@@ -71,14 +71,14 @@ const hardState = (ofTerm: number, commit = 0): HardState => ({
   commit: logIndex(commit),
 });
 
-const snapshotAt = (index: number, ofTerm: number, data = 'state'): Snapshot => ({
+const snapshotAt = (index: number, ofTerm: number, data = 'state'): RaftStateSnapshot => ({
   index: logIndex(index),
   term: term(ofTerm),
-  configuration: makeConfiguration([{ id: owner.nodeId, directoryId, address: 'a:1' }]),
+  configuration: makeRaftConfiguration([{ id: owner.nodeId, directoryId, address: 'a:1' }]),
   data: utf8Encode(data),
 });
 
-const ready = (parts: Partial<Ready>): Ready => ({
+const ready = (parts: Partial<RaftReady>): RaftReady => ({
   id: 1,
   hardState: undefined,
   snapshot: undefined,

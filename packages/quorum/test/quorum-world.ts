@@ -8,7 +8,7 @@ import type { LogIndex } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { hasObservers } from '@relevo/node/controller/voter-changes';
+import { supportsQuorumObservers } from '@relevo/node/controller/voter-changes';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { World } from '@relevo/simulation/world';
 import type { LogLine, WorldOptions } from '@relevo/simulation/world';
@@ -115,7 +115,7 @@ export class QuorumWorld {
             : new Promise((done) => void ports.timers.after(5, () => done(bytes)));
         },
         onLeadership: (leadership) => this.#leadership(voter, leadership),
-        hasObservers: () => hasObservers(voter.image()),
+        hasObservers: () => supportsQuorumObservers(voter.image()),
         onFailure: (error) => (voter.failure = error),
       },
       {

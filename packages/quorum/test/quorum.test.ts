@@ -2,7 +2,7 @@ import { brokerId } from '@relevo/base/ids';
 import { ApiError } from '@relevo/base/errors';
 import { describe, expect, test } from 'vitest';
 import { DEFAULT_RAFT_OPTIONS } from '@relevo/raft/options';
-import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
+import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { METADATA, QuorumWorld } from './quorum-world.ts';
 import type { Voter } from './quorum-world.ts';
@@ -251,12 +251,12 @@ describe('a quorum of three', () => {
       for (let round = 0; round < 18; round++) {
         texts.push(...(await produce(it, leader, range(100, `r${round}-`))));
       }
-      it.world.network.setProfile({ ...DEFAULT_LINK, bytesPerMs: 600 });
+      it.world.network.setProfile({ ...DEFAULT_NETWORK_LINK, bytesPerMs: 600 });
       const startMs = it.world.nowMs;
       await it.boot(away.id);
       await it.until('it has the snapshot', () => away.restores > 0, 60_000);
       expect(it.world.nowMs - startMs).toBeGreaterThan(DEFAULT_RAFT_OPTIONS.snapshotTimeoutMs);
-      it.world.network.setProfile(DEFAULT_LINK);
+      it.world.network.setProfile(DEFAULT_NETWORK_LINK);
       await it.untilEqual(texts);
       expect(away.restores).toBe(1);
     });

@@ -4,24 +4,24 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import type { LogIndex } from '@relevo/base/ids';
-import { decodeConfiguration, type Configuration } from './configuration.ts';
-import type { Entry } from './messages.ts';
+import { decodeRaftConfiguration, type RaftConfiguration } from './configuration.ts';
+import type { RaftLogEntry } from './messages.ts';
 
 interface Version {
   /** The index of the entry or snapshot that holds this configuration, or 0 for the bootstrap configuration. */
   readonly index: LogIndex;
-  readonly configuration: Configuration;
+  readonly configuration: RaftConfiguration;
 }
 
-export class ConfigurationHistory {
+export class RaftConfigurationHistory {
   /** Sorted by index, never empty. */
   #versions: Version[];
 
-  constructor(index: LogIndex, configuration: Configuration) {
+  constructor(index: LogIndex, configuration: RaftConfiguration) {
     this.#versions = [{ index, configuration }];
   }
 
-  get current(): Configuration {
+  get current(): RaftConfiguration {
     return this.#newest().configuration;
   }
 
@@ -31,17 +31,17 @@ export class ConfigurationHistory {
   }
 
   /** The configuration that applies after entry `index`. */
-  at(index: LogIndex): Configuration {
+  at(index: LogIndex): RaftConfiguration {
     const version = this.#versions.findLast((candidate) => candidate.index <= index);
     return defined(version, `the configuration as of entry ${index}`).configuration;
   }
 
-  append(entry: Entry): void {
+  append(entry: RaftLogEntry): void {
     if (entry.kind !== 'configuration') return;
     assert(entry.index > this.currentIndex, 'configurations are appended in order', {
       index: entry.index,
     });
-    const configuration = decodeConfiguration(entry.data);
+    const configuration = decodeRaftConfiguration(entry.data);
     this.#versions.push({ index: entry.index, configuration });
   }
 
@@ -57,7 +57,7 @@ export class ConfigurationHistory {
     if (first > 0) this.#versions.splice(0, first);
   }
 
-  reset(index: LogIndex, configuration: Configuration): void {
+  reset(index: LogIndex, configuration: RaftConfiguration): void {
     this.#versions = [{ index, configuration }];
   }
 

@@ -7,19 +7,19 @@
 import { assert, unreachable } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid, type BrokerId } from '@relevo/base/ids';
-import { MEMBERS_MAX } from './limits.ts';
+import { RAFT_MEMBERS_MAX } from './limits.ts';
 import { UNKNOWN_DIRECTORY_ID, type DirectoryId, type ReplicaKey } from './replica-key.ts';
 
-export interface Member extends ReplicaKey {
+export interface RaftMember extends ReplicaKey {
   /** `host:port`. Only the networking code uses it, not the Raft algorithm. */
   readonly address: string;
 }
 
 /** The members of the Raft quorum. `voters` and `learners` are each sorted by node id. */
-export interface Configuration {
-  readonly voters: readonly Member[];
+export interface RaftConfiguration {
+  readonly voters: readonly RaftMember[];
   /** Learners receive the log and answer vote requests, but do not count for majorities and cannot be elected. */
-  readonly learners: readonly Member[];
+  readonly learners: readonly RaftMember[];
   /** Planned changes to the set of voters. Absent if there are none. */
   readonly intents?: PlannedVoterChanges;
 }
@@ -37,13 +37,13 @@ export interface PlannedVoterChanges {
   readonly vacant?: readonly BrokerId[];
 }
 
-export const plannedVoterChangesOf = ({ intents }: Configuration): PlannedVoterChanges =>
+export const plannedVoterChangesOf = ({ intents }: RaftConfiguration): PlannedVoterChanges =>
   intents ?? { removed: [], returning: [] };
 
 const withIntents = (
-  { voters, learners }: Configuration,
+  { voters, learners }: RaftConfiguration,
   { removed, returning, vacant = [] }: PlannedVoterChanges,
-): Configuration =>
+): RaftConfiguration =>
   removed.length + returning.length + vacant.length === 0
     ? { voters, learners }
     : { voters, learners, intents: { removed, returning, ...(vacant.length > 0 && { vacant }) } };
@@ -54,15 +54,15 @@ const withIntents = (
  * `intents`, if given, replaces the stored plan of future changes.
  */
 export type MembershipChange = { readonly intents?: PlannedVoterChanges } & (
-  | { readonly kind: 'addLearner'; readonly member: Member }
+  | { readonly kind: 'addLearner'; readonly member: RaftMember }
   | { readonly kind: 'promote'; readonly id: BrokerId }
   | { readonly kind: 'demote'; readonly id: BrokerId }
   | { readonly kind: 'remove'; readonly id: BrokerId }
-  | { readonly kind: 'update'; readonly members: readonly Member[] }
+  | { readonly kind: 'update'; readonly members: readonly RaftMember[] }
 );
 
-export type ChangeResult =
-  | { readonly ok: true; readonly configuration: Configuration }
+export type RaftConfigurationChangeResult =
+  | { readonly ok: true; readonly configuration: RaftConfiguration }
   | { readonly ok: false; readonly problem: string };
 
 /** True if `actual` is the replica `expected`: same id, and same directory if that is known. */
@@ -70,10 +70,10 @@ export const matchesReplica = (expected: ReplicaKey, actual: ReplicaKey): boolea
   expected.id === actual.id &&
   (expected.directoryId === UNKNOWN_DIRECTORY_ID || expected.directoryId === actual.directoryId);
 
-export const findMember = (
-  configuration: Configuration,
+export const findRaftMember = (
+  configuration: RaftConfiguration,
   id: BrokerId,
-): { readonly member: Member; readonly voter: boolean } | undefined => {
+): { readonly member: RaftMember; readonly voter: boolean } | undefined => {
   const voter = configuration.voters.find((member) => member.id === id);
   if (voter !== undefined) return { member: voter, voter: true };
   const learner = configuration.learners.find((member) => member.id === id);
@@ -81,25 +81,25 @@ export const findMember = (
 };
 
 /** Returns the configuration with each member's address replaced by `addressOf(id)`, where that is defined. */
-export function withAddresses(
-  { voters, learners, ...rest }: Configuration,
+export function withRaftMemberAddresses(
+  { voters, learners, ...rest }: RaftConfiguration,
   addressOf: (id: BrokerId) => string | undefined,
-): Configuration {
-  const moved = (member: Member): Member => ({
+): RaftConfiguration {
+  const moved = (member: RaftMember): RaftMember => ({
     ...member,
     address: addressOf(member.id) ?? member.address,
   });
   return { voters: voters.map(moved), learners: learners.map(moved), ...rest };
 }
 
-export const isVoter = (configuration: Configuration, key: ReplicaKey): boolean =>
+export const isVoter = (configuration: RaftConfiguration, key: ReplicaKey): boolean =>
   configuration.voters.some((voter) => matchesReplica(voter, key));
 
 export const majorityOf = (voters: readonly unknown[]): number => Math.floor(voters.length / 2) + 1;
 
 /** The highest value that a majority of the voters has reached; -Infinity without voters. */
 export function reachedByMajority(
-  configuration: Configuration,
+  configuration: RaftConfiguration,
   valueOf: (id: BrokerId) => number,
 ): number {
   const { voters } = configuration;
@@ -108,14 +108,20 @@ export function reachedByMajority(
 }
 
 /** Returns the new configuration, or a problem text for users. */
-export function applyChange(before: Configuration, change: MembershipChange): ChangeResult {
+export function applyMembershipChange(
+  before: RaftConfiguration,
+  change: MembershipChange,
+): RaftConfigurationChangeResult {
   const result = changeMembers(before, change);
   if (!result.ok) return result;
   const intents = change.intents ?? plannedVoterChangesOf(before);
   return { ok: true, configuration: withIntents(result.configuration, intents) };
 }
 
-function changeMembers(before: Configuration, change: MembershipChange): ChangeResult {
+function changeMembers(
+  before: RaftConfiguration,
+  change: MembershipChange,
+): RaftConfigurationChangeResult {
   switch (change.kind) {
     case 'addLearner':
       return addLearner(before, change.member);
@@ -132,26 +138,26 @@ function changeMembers(before: Configuration, change: MembershipChange): ChangeR
   }
 }
 
-const refused = (problem: string): ChangeResult => ({ ok: false, problem });
+const refused = (problem: string): RaftConfigurationChangeResult => ({ ok: false, problem });
 
 function changed(
-  before: Configuration,
-  voters: readonly Member[],
-  learners: readonly Member[],
-): ChangeResult {
+  before: RaftConfiguration,
+  voters: readonly RaftMember[],
+  learners: readonly RaftMember[],
+): RaftConfigurationChangeResult {
   if (voters.length === 0) return refused('this would leave no voters; add another voter first');
-  const configuration = makeConfiguration(voters, learners);
+  const configuration = makeRaftConfiguration(voters, learners);
   const difference =
     voterIdsMissing(before, configuration) + voterIdsMissing(configuration, before);
   assert(difference <= 1, 'a change adds or removes at most one voter', { difference });
   return { ok: true, configuration };
 }
 
-const voterIdsMissing = (from: Configuration, other: Configuration): number =>
+const voterIdsMissing = (from: RaftConfiguration, other: RaftConfiguration): number =>
   from.voters.filter(({ id }) => !other.voters.some((voter) => voter.id === id)).length;
 
-function addLearner(before: Configuration, member: Member): ChangeResult {
-  const present = findMember(before, member.id);
+function addLearner(before: RaftConfiguration, member: RaftMember): RaftConfigurationChangeResult {
+  const present = findRaftMember(before, member.id);
   if (present !== undefined) {
     const what = present.voter ? 'voter' : 'learner';
     return refused(
@@ -162,33 +168,36 @@ function addLearner(before: Configuration, member: Member): ChangeResult {
   if (member.directoryId === UNKNOWN_DIRECTORY_ID) {
     return refused(`the directory id of node ${member.id} is missing`);
   }
-  if (before.voters.length + before.learners.length >= MEMBERS_MAX) {
-    return refused(`the quorum has ${MEMBERS_MAX} members, which is the limit`);
+  if (before.voters.length + before.learners.length >= RAFT_MEMBERS_MAX) {
+    return refused(`the quorum has ${RAFT_MEMBERS_MAX} members, which is the limit`);
   }
   return changed(before, before.voters, [...before.learners, member]);
 }
 
-function promote(before: Configuration, id: BrokerId): ChangeResult {
+function promote(before: RaftConfiguration, id: BrokerId): RaftConfigurationChangeResult {
   const learner = before.learners.find((member) => member.id === id);
   if (learner === undefined)
     return refused(`node ${id} is not a learner; add it as a learner first`);
   return changed(before, [...before.voters, learner], without(before.learners, id));
 }
 
-function demote(before: Configuration, id: BrokerId): ChangeResult {
+function demote(before: RaftConfiguration, id: BrokerId): RaftConfigurationChangeResult {
   const voter = before.voters.find((member) => member.id === id);
   if (voter === undefined) return refused(`node ${id} is not a voter`);
   return changed(before, without(before.voters, id), [...before.learners, voter]);
 }
 
-function remove(before: Configuration, id: BrokerId): ChangeResult {
-  if (findMember(before, id) === undefined) return refused(`node ${id} is not a member`);
+function remove(before: RaftConfiguration, id: BrokerId): RaftConfigurationChangeResult {
+  if (findRaftMember(before, id) === undefined) return refused(`node ${id} is not a member`);
   return changed(before, without(before.voters, id), without(before.learners, id));
 }
 
-function update(before: Configuration, members: readonly Member[]): ChangeResult {
+function update(
+  before: RaftConfiguration,
+  members: readonly RaftMember[],
+): RaftConfigurationChangeResult {
   for (const member of members) {
-    const present = findMember(before, member.id)?.member;
+    const present = findRaftMember(before, member.id)?.member;
     if (present === undefined) return refused(`node ${member.id} is not a member`);
     if (!matchesReplica(present, member)) {
       return refused(
@@ -197,23 +206,23 @@ function update(before: Configuration, members: readonly Member[]): ChangeResult
       );
     }
   }
-  const renewed = (list: readonly Member[]): Member[] =>
+  const renewed = (list: readonly RaftMember[]): RaftMember[] =>
     list.map((old) => members.find((member) => member.id === old.id) ?? old);
   return changed(before, renewed(before.voters), renewed(before.learners));
 }
 
-const without = (members: readonly Member[], id: BrokerId): Member[] =>
+const without = (members: readonly RaftMember[], id: BrokerId): RaftMember[] =>
   members.filter((member) => member.id !== id);
 
-export function makeConfiguration(
-  voters: readonly Member[],
-  learners: readonly Member[] = [],
-): Configuration {
+export function makeRaftConfiguration(
+  voters: readonly RaftMember[],
+  learners: readonly RaftMember[] = [],
+): RaftConfiguration {
   const ids = new Set([...voters, ...learners].map((member) => member.id));
   assert(ids.size === voters.length + learners.length, 'each node is a member only once', {
     members: [...voters, ...learners].map((member) => member.id).join(' '),
   });
-  const byId = (a: Member, b: Member): number => a.id - b.id;
+  const byId = (a: RaftMember, b: RaftMember): number => a.id - b.id;
   return { voters: [...voters].sort(byId), learners: [...learners].sort(byId) };
 }
 
@@ -222,15 +231,15 @@ export function makeConfiguration(
 /**
  * JSON, so that log dumps are readable: `{"voters":[{"id":1,"directoryId":"…","address":"…"}],…}`.
  */
-export const encodeConfiguration = (configuration: Configuration): Uint8Array =>
+export const encodeRaftConfiguration = (configuration: RaftConfiguration): Uint8Array =>
   utf8Encode(JSON.stringify(configuration));
 
 /** Throws a RangeError or SyntaxError on invalid input. */
-export function decodeConfiguration(bytes: Uint8Array): Configuration {
+export function decodeRaftConfiguration(bytes: Uint8Array): RaftConfiguration {
   const parsed: unknown = JSON.parse(utf8Decode(bytes));
   const fields = fieldsOf(parsed);
-  const voters = decodeMembers(fields.voters);
-  const learners = decodeMembers(fields.learners);
+  const voters = decodeRaftMembers(fields.voters);
+  const learners = decodeRaftMembers(fields.learners);
   const ids = new Set([...voters, ...learners].map(({ id }) => id));
   if (ids.size < voters.length + learners.length) {
     throw new RangeError('a configuration entry has a duplicate member');
@@ -241,7 +250,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
     returning: decodeIds(returning),
     vacant: decodeIds(vacant),
   };
-  return withIntents(makeConfiguration(voters, learners), intents);
+  return withIntents(makeRaftConfiguration(voters, learners), intents);
 }
 
 function decodeIds(value: unknown): BrokerId[] {
@@ -270,7 +279,7 @@ interface ConfigurationFields {
 }
 
 /** Validates parsed JSON. Throws a RangeError. */
-export function decodeMembers(value: unknown): Member[] {
+export function decodeRaftMembers(value: unknown): RaftMember[] {
   if (!Array.isArray(value)) throw new RangeError('a configuration entry has no list of members');
   return value.map((item: unknown) => {
     const { id, directoryId, address } = fieldsOf(item);

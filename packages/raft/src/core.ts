@@ -20,18 +20,28 @@ import {
   type Term,
 } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
-import { findMember, matchesReplica, isVoter, type Configuration } from './configuration.ts';
-import { ConfigurationHistory } from './configuration-history.ts';
+import {
+  findRaftMember,
+  matchesReplica,
+  isVoter,
+  type RaftConfiguration,
+} from './configuration.ts';
+import { RaftConfigurationHistory } from './configuration-history.ts';
 import { TERM_MAX } from './limits.ts';
-import type { Entry, Message, MessageBody, Snapshot } from './messages.ts';
+import type {
+  RaftLogEntry,
+  RaftCoreMessage,
+  RaftCoreMessageBody,
+  RaftStateSnapshot,
+} from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
 import { drawWaitMs, type RaftOptions } from './options.ts';
-import type { Progress } from './progress.ts';
-import { RaftLog, type EntryId } from './raft-log.ts';
-import type { ReadRequests } from './read-requests.ts';
-import type { HardState, ReadState, RoleName, SoftState } from './ready.ts';
+import type { RaftPeerProgress } from './progress.ts';
+import { RaftLog, type RaftEntryId } from './raft-log.ts';
+import type { RaftReadIndexRequests } from './read-requests.ts';
+import type { HardState, RaftReadIndexState, RaftRoleName, SoftState } from './ready.ts';
 
-export interface FollowerRole {
+export interface RaftFollowerRole {
   readonly kind: 'follower';
   readonly leaderId: BrokerId | undefined;
 }
@@ -52,27 +62,27 @@ export interface CandidateRole {
   readonly ballots: Map<BrokerId, Ballot>;
 }
 
-export interface Transfer {
+export interface RaftLeadershipTransfer {
   readonly to: BrokerId;
   readonly deadlineMs: number;
   asked: boolean;
 }
 
-export interface LeaderRole {
+export interface RaftLeaderRole {
   readonly kind: 'leader';
   /** All members except this one. */
-  readonly peers: Map<BrokerId, Progress>;
+  readonly peers: Map<BrokerId, RaftPeerProgress>;
   /** The index of this leader's first entry. Once it is committed, all earlier entries are too. */
   readonly startIndex: LogIndex;
-  readonly reads: ReadRequests;
+  readonly reads: RaftReadIndexRequests;
   heartbeatDueMs: number;
   uncommittedBytes: number;
-  transfer: Transfer | undefined;
+  transfer: RaftLeadershipTransfer | undefined;
   /** Whether this leader's removal from the voters is committed, so that it is about to step down. */
   leaving: boolean;
 }
 
-export type Role = FollowerRole | PreCandidateRole | CandidateRole | LeaderRole;
+export type RaftCoreRole = RaftFollowerRole | PreCandidateRole | CandidateRole | RaftLeaderRole;
 
 /** The leader of the current term, if we have heard from it. */
 export interface LeaderContact {
@@ -83,13 +93,13 @@ export interface LeaderContact {
 }
 
 /** The durable state that a replica starts from. */
-export interface RecoveredState {
+export interface RecoveredRaftState {
   readonly hardState: HardState;
-  readonly snapshot: Snapshot | undefined;
+  readonly snapshot: RaftStateSnapshot | undefined;
   /** The stored log entries. They start after the snapshot, or at index 1. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftLogEntry[];
   /** The quorum's initial members. They apply until a snapshot or a log entry sets the members. */
-  readonly bootstrap: Configuration;
+  readonly bootstrap: RaftConfiguration;
 }
 
 export class RaftCore {
@@ -97,12 +107,12 @@ export class RaftCore {
   readonly options: RaftOptions;
   readonly random: Random;
   readonly log: RaftLog;
-  readonly configurations: ConfigurationHistory;
+  readonly configurations: RaftConfigurationHistory;
 
   term: Term;
   vote: ReplicaKey | undefined;
   commit: LogIndex;
-  role: Role = { kind: 'follower', leaderId: undefined };
+  role: RaftCoreRole = { kind: 'follower', leaderId: undefined };
   leaderContact: LeaderContact | undefined;
 
   /** When a replica that does not lead starts its next pre-vote. */
@@ -117,39 +127,39 @@ export class RaftCore {
   electionAttempts = 0;
 
   /** The newest snapshot to send to followers. */
-  snapshot: Snapshot | undefined;
+  snapshot: RaftStateSnapshot | undefined;
   /**
    * A received snapshot that is not durable yet. Until it is, we do not apply entries or start
    * elections.
    */
-  installing: Snapshot | undefined;
+  installing: RaftStateSnapshot | undefined;
   /** The index of the last committed entry that was handed to the driver in a Ready. */
   appliedIndex: LogIndex;
 
   /** The term and vote that are on disk. */
   durable: TermAndVote;
 
-  messages: Message[] = [];
-  messagesAfterPersist: Message[] = [];
-  readStates: ReadState[] = [];
+  messages: RaftCoreMessage[] = [];
+  messagesAfterPersist: RaftCoreMessage[] = [];
+  readStates: RaftReadIndexState[] = [];
   droppedReads: number[] = [];
 
   #nowMs: number;
 
   constructor(
     self: ReplicaKey,
-    recovered: RecoveredState,
+    recovered: RecoveredRaftState,
     options: RaftOptions,
     deps: { readonly random: Random; readonly nowMs: number },
   ) {
     const { hardState, snapshot, entries } = recovered;
-    const base: EntryId = snapshot ?? { index: logIndex(0), term: toTerm(0) };
+    const base: RaftEntryId = snapshot ?? { index: logIndex(0), term: toTerm(0) };
     this.self = self;
     this.options = options;
     this.random = deps.random;
     this.#nowMs = deps.nowMs;
     this.log = new RaftLog(base, entries);
-    this.configurations = new ConfigurationHistory(
+    this.configurations = new RaftConfigurationHistory(
       base.index,
       snapshot?.configuration ?? recovered.bootstrap,
     );
@@ -177,7 +187,7 @@ export class RaftCore {
     this.#electionTimeoutMs = drawWaitMs(options.election, deps.random);
   }
 
-  get configuration(): Configuration {
+  get configuration(): RaftConfiguration {
     return this.configurations.current;
   }
 
@@ -187,7 +197,7 @@ export class RaftCore {
   }
 
   get softState(): SoftState {
-    const role: RoleName = this.role.kind;
+    const role: RaftRoleName = this.role.kind;
     return { role, term: this.term, leaderId: this.leaderId };
   }
 
@@ -223,7 +233,7 @@ export class RaftCore {
 
   /** Undefined if `id` is not a member. */
   replicaOf(id: BrokerId): ReplicaKey | undefined {
-    return findMember(this.configuration, id)?.member;
+    return findRaftMember(this.configuration, id)?.member;
   }
 
   /** Whether `key` matches a member of the quorum, by node id and, if that is known, by data directory id. */
@@ -237,17 +247,17 @@ export class RaftCore {
   }
 
   /** Queues a message to be sent at once or, if the current term is not on disk yet, as soon as it is. */
-  send(to: ReplicaKey, body: MessageBody): void {
+  send(to: ReplicaKey, body: RaftCoreMessageBody): void {
     const settled = this.durable.term === this.term;
     (settled ? this.messages : this.messagesAfterPersist).push(this.#message(to, body));
   }
 
   /** Queues a message that acknowledges our term, vote or log. It is sent once these are durable (invariant K1). */
-  sendAfterPersist(to: ReplicaKey, body: MessageBody): void {
+  sendAfterPersist(to: ReplicaKey, body: RaftCoreMessageBody): void {
     this.messagesAfterPersist.push(this.#message(to, body));
   }
 
-  #message(to: ReplicaKey, body: MessageBody): Message {
+  #message(to: ReplicaKey, body: RaftCoreMessageBody): RaftCoreMessage {
     const { id, directoryId } = to;
     return { from: this.self, to: { id, directoryId }, term: this.term, body };
   }

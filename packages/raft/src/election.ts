@@ -8,8 +8,14 @@ import { term as toTerm, type BrokerId } from '@relevo/base/ids';
 import { isVoter, majorityOf } from './configuration.ts';
 import { sameReplica, type Ballot, type RaftCore } from './core.ts';
 import { becomeLeader } from './leader.ts';
-import type { Message, PreVote, PreVoteReply, Vote, VoteReply } from './messages.ts';
-import { drawWaitMs, type WaitRange } from './options.ts';
+import type {
+  RaftCoreMessage,
+  PreVote,
+  PreVoteReply,
+  RaftVoteMessage,
+  VoteReply,
+} from './messages.ts';
+import { drawWaitMs, type RandomWaitRange } from './options.ts';
 
 /**
  * Starts a pre-vote when the election timer expires. A candidate that is still writing its own vote
@@ -81,7 +87,7 @@ export function onOwnVoteDurable(core: RaftCore, nowMs: number): void {
  */
 export function answerPreVote(
   core: RaftCore,
-  message: Message,
+  message: RaftCoreMessage,
   body: PreVote,
   nowMs: number,
 ): void {
@@ -96,7 +102,12 @@ export function answerPreVote(
  * Answers a vote request of our own term. The decision depends only on the logs, not on our
  * configuration: the candidate may know of newer members than we do.
  */
-export function answerVote(core: RaftCore, message: Message, body: Vote, nowMs: number): void {
+export function answerVote(
+  core: RaftCore,
+  message: RaftCoreMessage,
+  body: RaftVoteMessage,
+  nowMs: number,
+): void {
   const { vote } = core;
   const free = vote === undefined ? core.leaderId === undefined : sameReplica(vote, message.from);
   const granted = free && core.log.isCoveredBy({ index: body.lastIndex, term: body.lastTerm });
@@ -111,7 +122,7 @@ export function answerVote(core: RaftCore, message: Message, body: Vote, nowMs: 
 
 export function onPreVoteReply(
   core: RaftCore,
-  message: Message,
+  message: RaftCoreMessage,
   body: PreVoteReply,
   nowMs: number,
 ): void {
@@ -156,7 +167,7 @@ function giveUpPreVote(core: RaftCore, nowMs: number): void {
 
 export function onVoteReply(
   core: RaftCore,
-  message: Message,
+  message: RaftCoreMessage,
   body: VoteReply,
   nowMs: number,
 ): void {
@@ -179,7 +190,7 @@ function countVote(core: RaftCore, from: BrokerId, granted: boolean, nowMs: numb
 }
 
 /** The wait before the next election. It doubles with each failure, so that elections succeed on slow networks. */
-function growingWaitMs(core: RaftCore, range: WaitRange): number {
+function growingWaitMs(core: RaftCore, range: RandomWaitRange): number {
   const factor = 2 ** Math.min(Math.max(core.electionAttempts - 1, 0), 10);
   const wait = drawWaitMs(range, core.random) * factor;
   return wait < core.options.election.maxMs ? wait : drawWaitMs(core.options.election, core.random);

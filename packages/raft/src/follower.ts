@@ -5,7 +5,13 @@
 import { assert } from '@relevo/base/assert';
 import { logIndex, type LogIndex } from '@relevo/base/ids';
 import type { RaftCore } from './core.ts';
-import type { Append, Entry, Heartbeat, InstallSnapshot, Message } from './messages.ts';
+import type {
+  RaftAppendMessage,
+  RaftLogEntry,
+  RaftHeartbeatMessage,
+  InstallSnapshot,
+  RaftCoreMessage,
+} from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
 
 /** Follows the leader of the current term that sent us a message. */
@@ -27,7 +33,11 @@ export function followLeader(core: RaftCore, leader: ReplicaKey, nowMs: number):
   }
 }
 
-export function onAppend(core: RaftCore, message: Message, body: Append): void {
+export function onRaftAppend(
+  core: RaftCore,
+  message: RaftCoreMessage,
+  body: RaftAppendMessage,
+): void {
   const { log, commit } = core;
   if (body.prevIndex < commit) {
     // The append starts within our committed entries, which always match the leader's. Acknowledge
@@ -56,7 +66,7 @@ export function onAppend(core: RaftCore, message: Message, body: Append): void {
  * Appends new entries. A conflicting entry is removed with everything after it; matching entries
  * stay.
  */
-function adoptEntries(core: RaftCore, entries: readonly Entry[]): void {
+function adoptEntries(core: RaftCore, entries: readonly RaftLogEntry[]): void {
   const { log, configurations } = core;
   for (const entry of entries) {
     const present = log.termAt(entry.index);
@@ -77,12 +87,20 @@ function adoptEntries(core: RaftCore, entries: readonly Entry[]): void {
 const accept = (core: RaftCore, leader: ReplicaKey, matchIndex: LogIndex): void =>
   core.sendAfterPersist(leader, { kind: 'appendReply', accepted: true, matchIndex });
 
-export function onHeartbeat(core: RaftCore, message: Message, body: Heartbeat): void {
+export function onRaftHeartbeat(
+  core: RaftCore,
+  message: RaftCoreMessage,
+  body: RaftHeartbeatMessage,
+): void {
   core.commitTo(body.commit);
   core.send(message.from, { kind: 'heartbeatReply', round: body.round });
 }
 
-export function onSnapshot(core: RaftCore, message: Message, body: InstallSnapshot): void {
+export function onInstallSnapshot(
+  core: RaftCore,
+  message: RaftCoreMessage,
+  body: InstallSnapshot,
+): void {
   const { snapshot } = body;
   const { log } = core;
   if (snapshot.index <= core.commit) {

@@ -5,13 +5,13 @@
 import { assert, defined } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex } from '@relevo/base/ids';
 import { matchesReplica, reachedByMajority } from './configuration.ts';
-import type { RaftCore, LeaderRole } from './core.ts';
-import { appendAsLeader, hasCommittedInTerm, trackMembers } from './leader-state.ts';
+import type { RaftCore, RaftLeaderRole } from './core.ts';
+import { appendAsLeader, hasCommittedInTerm, syncLeaderPeersWithMembers } from './leader-state.ts';
 import { noteMembershipCommit, pinDirectoryIds } from './membership.ts';
-import type { AppendReply, HeartbeatReply, Message } from './messages.ts';
+import type { AppendReply, HeartbeatReply, RaftCoreMessage } from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
-import type { Progress } from './progress.ts';
-import { ReadRequests } from './read-requests.ts';
+import type { RaftPeerProgress } from './progress.ts';
+import { RaftReadIndexRequests } from './read-requests.ts';
 import { sendTimeoutNowIfCaughtUp, stepDownAfterRemoval } from './transfer.ts';
 
 const NO_DATA = new Uint8Array(0);
@@ -19,11 +19,11 @@ const NO_DATA = new Uint8Array(0);
 export function becomeLeader(core: RaftCore, nowMs: number): void {
   assert(core.role.kind === 'candidate', 'only a candidate is elected', { role: core.role.kind });
   assert(core.durable.term === core.term, 'the term of a leader is durable', { term: core.term });
-  const role: LeaderRole = {
+  const role: RaftLeaderRole = {
     kind: 'leader',
     peers: new Map(),
     startIndex: logIndex(core.log.lastIndex + 1),
-    reads: new ReadRequests(),
+    reads: new RaftReadIndexRequests(),
     heartbeatDueMs: nowMs + core.options.heartbeatMs,
     uncommittedBytes: 0,
     transfer: undefined,
@@ -32,24 +32,24 @@ export function becomeLeader(core: RaftCore, nowMs: number): void {
   core.role = role;
   core.leaderContact = undefined;
   core.electionAttempts = 0;
-  trackMembers(core, role, nowMs);
+  syncLeaderPeersWithMembers(core, role, nowMs);
   appendAsLeader(core, role, 'leaderStart', NO_DATA);
 }
 
 // --------------------------------------------------------------------------------------------- Answers
 
 /** The replication progress of a message's sender. Undefined unless its node and directory ids match a member. */
-export function progressOf(
+export function senderReplicationProgress(
   core: RaftCore,
-  role: LeaderRole,
+  role: RaftLeaderRole,
   from: ReplicaKey,
-): Progress | undefined {
+): RaftPeerProgress | undefined {
   const member = core.replicaOf(from.id);
   if (member === undefined || !matchesReplica(member, from)) return undefined;
   return role.peers.get(from.id);
 }
 
-function contact(progress: Progress, from: ReplicaKey, nowMs: number): void {
+function contact(progress: RaftPeerProgress, from: ReplicaKey, nowMs: number): void {
   progress.lastContactMs = nowMs;
   progress.responsive = true;
   progress.directoryId = from.directoryId;
@@ -57,12 +57,12 @@ function contact(progress: Progress, from: ReplicaKey, nowMs: number): void {
 
 export function onAppendReply(
   core: RaftCore,
-  role: LeaderRole,
-  message: Message,
+  role: RaftLeaderRole,
+  message: RaftCoreMessage,
   body: AppendReply,
   nowMs: number,
 ): void {
-  const progress = progressOf(core, role, message.from);
+  const progress = senderReplicationProgress(core, role, message.from);
   if (progress === undefined) return;
   contact(progress, message.from, nowMs);
   if (!body.accepted) {
@@ -81,12 +81,12 @@ export function onAppendReply(
 
 export function onHeartbeatReply(
   core: RaftCore,
-  role: LeaderRole,
-  message: Message,
+  role: RaftLeaderRole,
+  message: RaftCoreMessage,
   body: HeartbeatReply,
   nowMs: number,
 ): void {
-  const progress = progressOf(core, role, message.from);
+  const progress = senderReplicationProgress(core, role, message.from);
   if (progress === undefined) return;
   contact(progress, message.from, nowMs);
   progress.roundAcked = Math.max(progress.roundAcked, body.round);
@@ -101,7 +101,7 @@ export function onHeartbeatReply(
  * here. An older entry is never committed by counting, only through an entry of our
  * own term (Raft paper, figure 8).
  */
-export function advanceCommit(core: RaftCore, role: LeaderRole): void {
+export function advanceCommit(core: RaftCore, role: RaftLeaderRole): void {
   const { log, configuration } = core;
   const reached = reachedByMajority(configuration, (id) =>
     id === core.self.id ? log.persistedIndex : matchOf(role, id),
@@ -123,13 +123,13 @@ export function advanceCommit(core: RaftCore, role: LeaderRole): void {
   noteMembershipCommit(core, role);
 }
 
-const matchOf = (role: LeaderRole, id: BrokerId): LogIndex =>
+const matchOf = (role: RaftLeaderRole, id: BrokerId): LogIndex =>
   role.peers.get(id)?.matchIndex ?? logIndex(0);
 
 // ------------------------------------------------------------------------------------------------ Reads
 
 /** Releases the linearizable reads for which a majority has since confirmed, by heartbeat, that we still lead. */
-function confirmReads(core: RaftCore, role: LeaderRole): void {
+function confirmReads(core: RaftCore, role: RaftLeaderRole): void {
   if (role.reads.size === 0) return;
   const acked = reachedByMajority(core.configuration, (id) =>
     id === core.self.id ? role.reads.round : (role.peers.get(id)?.roundAcked ?? 0),
@@ -146,7 +146,7 @@ function confirmReads(core: RaftCore, role: LeaderRole): void {
 // --------------------------------------------------------------------------------------------- Sending
 
 /** Sends heartbeats to all peers. Their replies also confirm our leadership for any waiting linearizable reads. */
-function sendHeartbeats(core: RaftCore, role: LeaderRole, nowMs: number): void {
+function sendHeartbeats(core: RaftCore, role: RaftLeaderRole, nowMs: number): void {
   const startsRound = role.reads.hasWaiting && hasCommittedInTerm(core, role);
   if (startsRound) role.reads.startRound(core.commit);
   role.heartbeatDueMs = nowMs + core.options.heartbeatMs;
@@ -161,7 +161,11 @@ function sendHeartbeats(core: RaftCore, role: LeaderRole, nowMs: number): void {
 }
 
 /** Queues the leader's pending messages, such as new entries for followers and heartbeats that confirm reads. */
-export function sendPending(core: RaftCore, role: LeaderRole, nowMs: number): void {
+export function sendPendingLeaderMessages(
+  core: RaftCore,
+  role: RaftLeaderRole,
+  nowMs: number,
+): void {
   pinDirectoryIds(core, role, nowMs);
   if (role.reads.hasUrgent && hasCommittedInTerm(core, role)) sendHeartbeats(core, role, nowMs);
   for (const [id, progress] of role.peers) replicateTo(core, keyOf(core, id), progress, nowMs);
@@ -169,7 +173,7 @@ export function sendPending(core: RaftCore, role: LeaderRole, nowMs: number): vo
   if (role.leaving) stepDownAfterRemoval(core, role, nowMs);
 }
 
-function appendIsDue(core: RaftCore, progress: Progress): boolean {
+function appendIsDue(core: RaftCore, progress: RaftPeerProgress): boolean {
   if (progress.paused) return false;
   if (progress.state === 'probe')
     return progress.nextIndex > core.log.base.index || canTakeSnapshot(progress);
@@ -181,9 +185,14 @@ function appendIsDue(core: RaftCore, progress: Progress): boolean {
 }
 
 /** Snapshots are large, so only followers that answer get one. */
-const canTakeSnapshot = (progress: Progress): boolean => progress.responsive;
+const canTakeSnapshot = (progress: RaftPeerProgress): boolean => progress.responsive;
 
-function replicateTo(core: RaftCore, to: ReplicaKey, progress: Progress, nowMs: number): void {
+function replicateTo(
+  core: RaftCore,
+  to: ReplicaKey,
+  progress: RaftPeerProgress,
+  nowMs: number,
+): void {
   while (appendIsDue(core, progress)) {
     if (progress.nextIndex <= core.log.base.index) {
       sendSnapshot(core, to, progress, nowMs);
@@ -193,7 +202,7 @@ function replicateTo(core: RaftCore, to: ReplicaKey, progress: Progress, nowMs: 
   }
 }
 
-function sendAppend(core: RaftCore, to: ReplicaKey, progress: Progress): void {
+function sendAppend(core: RaftCore, to: ReplicaKey, progress: RaftPeerProgress): void {
   const { log } = core;
   const prevIndex = logIndex(progress.nextIndex - 1);
   const entries = log.slice(progress.nextIndex, log.lastIndex, core.options.appendBytesMax);
@@ -209,7 +218,12 @@ function sendAppend(core: RaftCore, to: ReplicaKey, progress: Progress): void {
   progress.sent(logIndex(prevIndex + entries.length), bytes);
 }
 
-function sendSnapshot(core: RaftCore, to: ReplicaKey, progress: Progress, nowMs: number): void {
+function sendSnapshot(
+  core: RaftCore,
+  to: ReplicaKey,
+  progress: RaftPeerProgress,
+  nowMs: number,
+): void {
   const snapshot = defined(core.snapshot, 'the snapshot below which the log is compacted');
   assert(snapshot.index >= core.log.base.index, 'the log follows the snapshot without a gap', {
     snapshot: snapshot.index,
@@ -225,15 +239,15 @@ const keyOf = (core: RaftCore, id: BrokerId): ReplicaKey =>
 // ------------------------------------------------------------------------------------------------ Time
 
 /** When a majority was last heard from. */
-const quorumContactMs = (core: RaftCore, role: LeaderRole): number =>
+const quorumContactMs = (core: RaftCore, role: RaftLeaderRole): number =>
   reachedByMajority(core.configuration, (id) =>
     id === core.self.id ? Infinity : (role.peers.get(id)?.lastContactMs ?? -Infinity),
   );
 
-const stepDownMs = (core: RaftCore, role: LeaderRole): number =>
+const stepDownMs = (core: RaftCore, role: RaftLeaderRole): number =>
   quorumContactMs(core, role) + core.options.checkQuorumMs * core.timeoutFactor;
 
-export function leaderDeadlineMs(core: RaftCore, role: LeaderRole): number {
+export function leaderDeadlineMs(core: RaftCore, role: RaftLeaderRole): number {
   let due = Math.min(
     role.heartbeatDueMs,
     stepDownMs(core, role),
@@ -245,7 +259,7 @@ export function leaderDeadlineMs(core: RaftCore, role: LeaderRole): number {
   return due;
 }
 
-export function tickLeader(core: RaftCore, role: LeaderRole, nowMs: number): void {
+export function tickLeader(core: RaftCore, role: RaftLeaderRole, nowMs: number): void {
   if (nowMs >= stepDownMs(core, role)) {
     // Step down: without contact to a majority, another leader may have been elected.
     core.becomeFollower(core.term, undefined, nowMs);

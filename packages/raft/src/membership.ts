@@ -6,23 +6,23 @@
 import { assert } from '@relevo/base/assert';
 import type { LogIndex } from '@relevo/base/ids';
 import {
-  applyChange,
-  encodeConfiguration,
+  applyMembershipChange,
+  encodeRaftConfiguration,
   isVoter,
   majorityOf,
-  type Configuration,
-  type Member,
+  type RaftConfiguration,
+  type RaftMember,
   type MembershipChange,
 } from './configuration.ts';
-import type { RaftCore, LeaderRole } from './core.ts';
-import { appendAsLeader, hasCommittedInTerm, trackMembers } from './leader-state.ts';
+import type { RaftCore, RaftLeaderRole } from './core.ts';
+import { appendAsLeader, hasCommittedInTerm, syncLeaderPeersWithMembers } from './leader-state.ts';
 import { UNKNOWN_DIRECTORY_ID } from './replica-key.ts';
 
 /** A member is reachable if it answered within this many heartbeat intervals. */
 const HEARTBEATS_HEARD = 3;
 
 /** `problem` tells users what is wrong and what to do. */
-export type MembershipResult =
+export type RaftMembershipChangeResult =
   | { readonly ok: true; readonly index: LogIndex }
   | {
       readonly ok: false;
@@ -32,10 +32,10 @@ export type MembershipResult =
 
 export function changeMembership(
   core: RaftCore,
-  role: LeaderRole,
+  role: RaftLeaderRole,
   change: MembershipChange,
   nowMs: number,
-): MembershipResult {
+): RaftMembershipChangeResult {
   if (core.changePending) {
     const problem = `another change, in entry ${core.configurations.currentIndex}, is not committed yet`;
     return { ok: false, reason: 'changePending', problem };
@@ -48,7 +48,7 @@ export function changeMembership(
     const problem = `leadership is being transferred to node ${role.transfer.to}; ask the new leader`;
     return { ok: false, reason: 'transferring', problem };
   }
-  const result = applyChange(core.configuration, change);
+  const result = applyMembershipChange(core.configuration, change);
   const problem = result.ok
     ? problemWith(core, role, change, result.configuration, nowMs)
     : result.problem;
@@ -61,9 +61,9 @@ export function changeMembership(
 /** Checks that the quorum could make progress right after the change. */
 function problemWith(
   core: RaftCore,
-  role: LeaderRole,
+  role: RaftLeaderRole,
   change: MembershipChange,
-  after: Configuration,
+  after: RaftConfiguration,
   nowMs: number,
 ): string | undefined {
   if (change.kind === 'promote') {
@@ -82,7 +82,7 @@ function problemWith(
   );
 }
 
-function isHeard(core: RaftCore, role: LeaderRole, voter: Member, nowMs: number): boolean {
+function isHeard(core: RaftCore, role: RaftLeaderRole, voter: RaftMember, nowMs: number): boolean {
   if (voter.id === core.self.id) return true;
   const progress = role.peers.get(voter.id);
   if (progress?.responsive !== true) return false;
@@ -91,13 +91,13 @@ function isHeard(core: RaftCore, role: LeaderRole, voter: Member, nowMs: number)
 
 function appendConfiguration(
   core: RaftCore,
-  role: LeaderRole,
-  configuration: Configuration,
+  role: RaftLeaderRole,
+  configuration: RaftConfiguration,
   nowMs: number,
 ): LogIndex {
   assert(!core.changePending, 'only one membership change is pending', { commit: core.commit });
-  const index = appendAsLeader(core, role, 'configuration', encodeConfiguration(configuration));
-  trackMembers(core, role, nowMs);
+  const index = appendAsLeader(core, role, 'configuration', encodeRaftConfiguration(configuration));
+  syncLeaderPeersWithMembers(core, role, nowMs);
   return index;
 }
 
@@ -105,7 +105,7 @@ function appendConfiguration(
  * The initial members may be configured without the ids of their data directories. Once the leader
  * has learned such ids, this appends a configuration entry that includes them.
  */
-export function pinDirectoryIds(core: RaftCore, role: LeaderRole, nowMs: number): void {
+export function pinDirectoryIds(core: RaftCore, role: RaftLeaderRole, nowMs: number): void {
   const { voters, learners } = core.configuration;
   if (voters.every(isPinned) && learners.every(isPinned)) return;
   if (core.changePending || role.transfer !== undefined || !hasCommittedInTerm(core, role)) return;
@@ -114,14 +114,18 @@ export function pinDirectoryIds(core: RaftCore, role: LeaderRole, nowMs: number)
     .map((member) => ({ ...member, directoryId: directoryOf(core, role, member) }))
     .filter(isPinned);
   if (members.length === 0) return;
-  const result = applyChange(core.configuration, { kind: 'update', members });
+  const result = applyMembershipChange(core.configuration, { kind: 'update', members });
   assert(result.ok, 'a directory may be filled in', { members: members.length });
   appendConfiguration(core, role, result.configuration, nowMs);
 }
 
-const isPinned = (member: Member): boolean => member.directoryId !== UNKNOWN_DIRECTORY_ID;
+const isPinned = (member: RaftMember): boolean => member.directoryId !== UNKNOWN_DIRECTORY_ID;
 
-const directoryOf = (core: RaftCore, role: LeaderRole, { id }: Member): Member['directoryId'] =>
+const directoryOf = (
+  core: RaftCore,
+  role: RaftLeaderRole,
+  { id }: RaftMember,
+): RaftMember['directoryId'] =>
   id === core.self.id
     ? core.self.directoryId
     : (role.peers.get(id)?.directoryId ?? UNKNOWN_DIRECTORY_ID);
@@ -129,6 +133,6 @@ const directoryOf = (core: RaftCore, role: LeaderRole, { id }: Member): Member['
 /**
  * After a commit: if the committed configuration does not have us as a voter, prepare to step down.
  */
-export function noteMembershipCommit(core: RaftCore, role: LeaderRole): void {
+export function noteMembershipCommit(core: RaftCore, role: RaftLeaderRole): void {
   if (!core.changePending && !isVoter(core.configuration, core.self)) role.leaving = true;
 }

@@ -3,24 +3,29 @@
  * check each message from the network here first. This way no message can make a replica store
  * something that it could not start with again.
  *
- * `validateMessage` looks only at the message. `contradictionOf` compares it with this replica's
- * state. Storage calls `validateEntry` and `validateTerm` before writes and after reads.
+ * `validateRaftMessage` looks only at the message. `findRaftStateContradiction` compares it with this replica's
+ * state. Storage calls `validateRaftEntry` and `validateTerm` before writes and after reads.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Term } from '@relevo/base/ids';
-import { decodeConfiguration, type Configuration } from './configuration.ts';
+import { decodeRaftConfiguration, type RaftConfiguration } from './configuration.ts';
 import type { RaftCore } from './core.ts';
-import { ENTRY_BYTES_LIMIT, INDEX_MAX, MEMBERS_MAX, TERM_MAX } from './limits.ts';
-import type { Append, Entry, Message, Snapshot } from './messages.ts';
+import { RAFT_ENTRY_BYTES_LIMIT, RAFT_INDEX_MAX, RAFT_MEMBERS_MAX, TERM_MAX } from './limits.ts';
+import type {
+  RaftAppendMessage,
+  RaftLogEntry,
+  RaftCoreMessage,
+  RaftStateSnapshot,
+} from './messages.ts';
 import { UNKNOWN_DIRECTORY_ID } from './replica-key.ts';
 
 const ADDRESS = /^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]{1,255}):\d{1,5}$/;
 
 /** Whether a member may have this address. */
-export const isMemberAddress = (address: string): boolean => ADDRESS.test(address);
+export const isValidRaftMemberAddress = (address: string): boolean => ADDRESS.test(address);
 
 /** Checks a message by itself, without the receiver's state. Returns the problem, or undefined if it is valid. */
-export function validateMessage(message: Message): string | undefined {
+export function validateRaftMessage(message: RaftCoreMessage): string | undefined {
   const { from, to, term, body } = message;
   if (from.id < 0 || to.id < 0)
     return `invalid node id: it is from node ${from.id} to node ${to.id}`;
@@ -58,10 +63,15 @@ export const validateTerm = (term: number): string | undefined =>
 function validatePosition(index: number, term: number, termMax: number): string | undefined {
   if (term > termMax) return `entry ${index} has term ${term}, above ${termMax}`;
   if ((index === 0) !== (term === 0)) return `entry ${index} cannot have term ${term}`;
-  return index <= INDEX_MAX ? undefined : `index ${index} is above the maximum, ${INDEX_MAX}`;
+  return index <= RAFT_INDEX_MAX
+    ? undefined
+    : `index ${index} is above the maximum, ${RAFT_INDEX_MAX}`;
 }
 
-function validateAppend({ prevIndex, prevTerm, entries }: Append, term: Term): string | undefined {
+function validateAppend(
+  { prevIndex, prevTerm, entries }: RaftAppendMessage,
+  term: Term,
+): string | undefined {
   const problem = validatePosition(prevIndex, prevTerm, term);
   if (problem !== undefined) return problem;
   let before = { index: prevIndex, term: prevTerm };
@@ -70,7 +80,7 @@ function validateAppend({ prevIndex, prevTerm, entries }: Append, term: Term): s
     if (entry.term < before.term || entry.term > term) {
       return `entry ${entry.index} has term ${entry.term}, not from ${before.term} to ${term}`;
     }
-    const own = validateEntry(entry);
+    const own = validateRaftEntry(entry);
     if (own !== undefined) return own;
     before = entry;
   }
@@ -78,12 +88,12 @@ function validateAppend({ prevIndex, prevTerm, entries }: Append, term: Term): s
 }
 
 /** What is wrong with a single entry. Also used before an entry is stored and after it is read. */
-export function validateEntry({ index, term, kind, data }: Entry): string | undefined {
+export function validateRaftEntry({ index, term, kind, data }: RaftLogEntry): string | undefined {
   const what = `entry ${index}`;
-  if (index < 1 || index > INDEX_MAX) return `${what} has an index out of range`;
+  if (index < 1 || index > RAFT_INDEX_MAX) return `${what} has an index out of range`;
   if (term < 1 || term > TERM_MAX) return `${what} has an invalid term: ${term}`;
-  if (data.length > ENTRY_BYTES_LIMIT) {
-    return `${what} is too large: ${data.length} bytes, the limit is ${ENTRY_BYTES_LIMIT}`;
+  if (data.length > RAFT_ENTRY_BYTES_LIMIT) {
+    return `${what} is too large: ${data.length} bytes, the limit is ${RAFT_ENTRY_BYTES_LIMIT}`;
   }
   switch (kind) {
     case 'data':
@@ -97,25 +107,25 @@ export function validateEntry({ index, term, kind, data }: Entry): string | unde
 
 function validateMembers(data: Uint8Array, what: string): string | undefined {
   try {
-    const problem = validateConfiguration(decodeConfiguration(data));
+    const problem = validateConfiguration(decodeRaftConfiguration(data));
     return problem === undefined ? undefined : `${what}: ${problem}`;
   } catch (error) {
     return `${what} has no valid configuration: ${messageOf(error)}`;
   }
 }
 
-function validateConfiguration({ voters, learners }: Configuration): string | undefined {
+function validateConfiguration({ voters, learners }: RaftConfiguration): string | undefined {
   const members = [...voters, ...learners];
   if (voters.length === 0) return 'the configuration has no voters';
-  if (members.length > MEMBERS_MAX)
-    return `${members.length} members are too many; the limit is ${MEMBERS_MAX}`;
-  const strange = members.find(({ id, address }) => id < 0 || !isMemberAddress(address));
+  if (members.length > RAFT_MEMBERS_MAX)
+    return `${members.length} members are too many; the limit is ${RAFT_MEMBERS_MAX}`;
+  const strange = members.find(({ id, address }) => id < 0 || !isValidRaftMemberAddress(address));
   return strange === undefined
     ? undefined
     : `member ${strange.id} at ${JSON.stringify(strange.address.slice(0, 100))} is invalid`;
 }
 
-function validateSnapshot(snapshot: Snapshot, term: Term): string | undefined {
+function validateSnapshot(snapshot: RaftStateSnapshot, term: Term): string | undefined {
   const { index, configuration } = snapshot;
   if (index < 1) return 'the snapshot covers no entries';
   return validatePosition(index, snapshot.term, term) ?? validateConfiguration(configuration);
@@ -125,9 +135,9 @@ function validateSnapshot(snapshot: Snapshot, term: Term): string | undefined {
  * How a valid message contradicts this replica's state; undefined if it does not. Changes nothing.
  * Correct replicas never send such messages.
  */
-export function contradictionOf(
+export function findRaftStateContradiction(
   core: RaftCore,
-  { from, to, term, body }: Message,
+  { from, to, term, body }: RaftCoreMessage,
 ): string | undefined {
   // The message names a data directory that this node no longer has, so it will be ignored anyway.
   if (to.directoryId !== UNKNOWN_DIRECTORY_ID && to.directoryId !== core.self.directoryId)

@@ -4,19 +4,19 @@
  * old leader is recognized.
  */
 import type { LogIndex, Term } from '@relevo/base/ids';
-import type { Configuration } from './configuration.ts';
+import type { RaftConfiguration } from './configuration.ts';
 import type { ReplicaKey } from './replica-key.ts';
 
 /**
  * `data` is for the state machine. `configuration` sets the members from this entry on, encoded by
- * `encodeConfiguration`. `leaderStart` is a new leader's empty first entry, which lets it commit.
+ * `encodeRaftConfiguration`. `leaderStart` is a new leader's empty first entry, which lets it commit.
  */
-export type EntryKind = 'data' | 'configuration' | 'leaderStart';
+export type RaftEntryKind = 'data' | 'configuration' | 'leaderStart';
 
-export interface Entry {
+export interface RaftLogEntry {
   readonly index: LogIndex;
   readonly term: Term;
-  readonly kind: EntryKind;
+  readonly kind: RaftEntryKind;
   readonly data: Uint8Array;
 }
 
@@ -25,11 +25,11 @@ export interface SnapshotMetadata {
   readonly index: LogIndex;
   readonly term: Term;
   /** The quorum's members as of the last entry that the snapshot covers. */
-  readonly configuration: Configuration;
+  readonly configuration: RaftConfiguration;
 }
 
 /** A snapshot of the state machine. The Raft algorithm does not interpret `data`. */
-export interface Snapshot extends SnapshotMetadata {
+export interface RaftStateSnapshot extends SnapshotMetadata {
   readonly data: Uint8Array;
 }
 
@@ -51,7 +51,7 @@ export interface PreVoteReply {
   readonly granted: boolean;
 }
 
-export interface Vote {
+export interface RaftVoteMessage {
   readonly kind: 'vote';
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
@@ -67,12 +67,12 @@ export interface VoteReply {
   readonly granted: boolean;
 }
 
-export interface Append {
+export interface RaftAppendMessage {
   readonly kind: 'append';
   /** The entry before `entries`. The receiver must have it with this term. */
   readonly prevIndex: LogIndex;
   readonly prevTerm: Term;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftLogEntry[];
   readonly commit: LogIndex;
 }
 
@@ -95,7 +95,7 @@ export type AppendReply =
       readonly hintTerm: Term;
     };
 
-export interface Heartbeat {
+export interface RaftHeartbeatMessage {
   readonly kind: 'heartbeat';
   /** The leader's commit index, capped at the follower's known match index. */
   readonly commit: LogIndex;
@@ -114,7 +114,7 @@ export interface HeartbeatReply {
 /** Carries the leader's snapshot to a follower, which answers with an `appendReply`. */
 export interface InstallSnapshot {
   readonly kind: 'snapshot';
-  readonly snapshot: Snapshot;
+  readonly snapshot: RaftStateSnapshot;
 }
 
 /** The leader asks the receiver to start an election at once (thesis, 3.10). */
@@ -122,23 +122,23 @@ export interface TimeoutNow {
   readonly kind: 'timeoutNow';
 }
 
-export type MessageBody =
+export type RaftCoreMessageBody =
   | PreVote
   | PreVoteReply
-  | Vote
+  | RaftVoteMessage
   | VoteReply
-  | Append
+  | RaftAppendMessage
   | AppendReply
-  | Heartbeat
+  | RaftHeartbeatMessage
   | HeartbeatReply
   | InstallSnapshot
   | TimeoutNow;
 
-export interface Envelope {
+export interface RaftMessageEnvelope {
   readonly from: ReplicaKey;
   readonly to: ReplicaKey;
   /** The sender's term when it sent the message. */
   readonly term: Term;
 }
 
-export type Message = Envelope & { readonly body: MessageBody };
+export type RaftCoreMessage = RaftMessageEnvelope & { readonly body: RaftCoreMessageBody };

@@ -2,7 +2,7 @@ import { assert } from '@relevo/base/assert';
 import type { Random } from '@relevo/base/ports';
 
 /** A random wait from `minMs` (inclusive) to `maxMs` (exclusive), drawn each time. */
-export interface WaitRange {
+export interface RandomWaitRange {
   readonly minMs: number;
   readonly maxMs: number;
 }
@@ -15,20 +15,20 @@ export interface RaftOptions {
    * The election timeout of followers and candidates. For `minMs` after a replica has heard from a
    * leader, it refuses votes to others. Default 500 to 1,000; at least three heartbeats.
    */
-  readonly election: WaitRange;
+  readonly election: RandomWaitRange;
   /** A leader that has not heard from a majority for this long steps down. Default 1,000. */
   readonly checkQuorumMs: number;
   /** Wait before the first pre-vote after a start. Default 20 to 120. */
-  readonly coldStart: WaitRange;
+  readonly coldStart: RandomWaitRange;
   /** Wait before the pre-vote if the leader's process is known to be gone. Default 10 to 50. */
-  readonly leaderGone: WaitRange;
+  readonly leaderGone: RandomWaitRange;
   /** Wait between pre-votes while a majority does not answer. Default 100 to 200. */
-  readonly preVoteRetry: WaitRange;
+  readonly preVoteRetry: RandomWaitRange;
   /**
    * Wait before the next attempt after a refused vote, most likely a split vote. Doubles with each
    * failed attempt, up to `election`. Default 20 to 120.
    */
-  readonly splitVote: WaitRange;
+  readonly splitVote: RandomWaitRange;
   /** A snapshot transfer without progress or answer for this long has failed. Default 10,000. */
   readonly snapshotTimeoutMs: number;
   /** A leadership transfer that takes longer is abandoned. Default 1,000. */
@@ -85,7 +85,7 @@ export const DEFAULT_RAFT_OPTIONS: RaftOptions = {
 };
 
 /** Throws an AssertionError if the timeouts contradict each other. */
-export function checkOptions(options: RaftOptions): void {
+export function checkRaftTimeouts(options: RaftOptions): void {
   const { heartbeatMs, election, checkQuorumMs } = options;
   assert(heartbeatMs > 0, 'heartbeatMs is positive', { heartbeatMs });
   assert(election.minMs >= 3 * heartbeatMs, 'election.minMs is at least three heartbeats', {
@@ -102,5 +102,5 @@ export function checkOptions(options: RaftOptions): void {
   }
 }
 
-export const drawWaitMs = (range: WaitRange, random: Random): number =>
+export const drawWaitMs = (range: RandomWaitRange, random: Random): number =>
   range.minMs + random.float() * (range.maxMs - range.minMs);

@@ -12,21 +12,21 @@ import { assert } from '@relevo/base/assert';
 import { logIndex, type LogIndex } from '@relevo/base/ids';
 import { UNKNOWN_DIRECTORY_ID, type DirectoryId } from './replica-key.ts';
 
-export interface InflightLimits {
+export interface RaftInflightLimits {
   readonly appendsMax: number;
   readonly bytesMax: number;
 }
 
-export type ProgressState = 'probe' | 'replicate' | 'snapshot';
+export type RaftPeerProgressState = 'probe' | 'replicate' | 'snapshot';
 
 interface Inflight {
   readonly lastIndex: LogIndex;
   readonly bytes: number;
 }
 
-export class Progress {
-  readonly #limits: InflightLimits;
-  #state: ProgressState = 'probe';
+export class RaftPeerProgress {
+  readonly #limits: RaftInflightLimits;
+  #state: RaftPeerProgressState = 'probe';
   #matchIndex: LogIndex = logIndex(0);
   #nextIndex: LogIndex;
   /** Whether an append that probes where the follower's log matches the leader's is still unanswered. */
@@ -49,13 +49,13 @@ export class Progress {
   /** Send an append even if there is nothing new, because one may have been lost. */
   mustSendAppend = false;
 
-  constructor(nextIndex: LogIndex, nowMs: number, limits: InflightLimits) {
+  constructor(nextIndex: LogIndex, nowMs: number, limits: RaftInflightLimits) {
     this.#nextIndex = nextIndex;
     this.lastContactMs = nowMs;
     this.#limits = limits;
   }
 
-  get state(): ProgressState {
+  get state(): RaftPeerProgressState {
     return this.#state;
   }
 

@@ -9,18 +9,18 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { logIndex, term as toTerm, type LogIndex, type Term } from '@relevo/base/ids';
-import type { Entry } from './messages.ts';
+import type { RaftLogEntry } from './messages.ts';
 
 /** Position of an entry. */
-export interface EntryId {
+export interface RaftEntryId {
   readonly index: LogIndex;
   readonly term: Term;
 }
 
 export class RaftLog {
   /** The entry before the first one in memory. */
-  #base: EntryId;
-  #entries: Entry[];
+  #base: RaftEntryId;
+  #entries: RaftLogEntry[];
   #persistedIndex: LogIndex;
   #offeredIndex: LogIndex;
   #truncateFrom: LogIndex | undefined;
@@ -28,7 +28,7 @@ export class RaftLog {
   #writes: { lastIndex: number }[] = [];
 
   /** `entries` must already be on disk. `base` is the index and term of the entry just before them. */
-  constructor(base: EntryId, entries: readonly Entry[]) {
+  constructor(base: RaftEntryId, entries: readonly RaftLogEntry[]) {
     this.#base = base;
     this.#entries = [];
     this.#persistedIndex = base.index;
@@ -38,7 +38,7 @@ export class RaftLog {
     this.#offeredIndex = this.lastIndex;
   }
 
-  get base(): EntryId {
+  get base(): RaftEntryId {
     return this.#base;
   }
 
@@ -67,12 +67,12 @@ export class RaftLog {
   }
 
   /** True if the other log is at least as up to date as this one (Raft paper, 5.4.1). */
-  isCoveredBy(other: EntryId): boolean {
+  isCoveredBy(other: RaftEntryId): boolean {
     if (other.term !== this.lastTerm) return other.term > this.lastTerm;
     return other.index >= this.lastIndex;
   }
 
-  append(entry: Entry): void {
+  append(entry: RaftLogEntry): void {
     assert(entry.index === this.lastIndex + 1, 'the log has no gaps', {
       index: entry.index,
       lastIndex: this.lastIndex,
@@ -106,7 +106,7 @@ export class RaftLog {
   }
 
   /** Entries `from` to `to` (inclusive), up to `bytesMax` but at least one if there is one. */
-  slice(from: LogIndex, to: LogIndex, bytesMax: number): readonly Entry[] {
+  slice(from: LogIndex, to: LogIndex, bytesMax: number): readonly RaftLogEntry[] {
     assert(from > this.#base.index, 'only entries in memory are read', {
       from,
       base: this.#base.index,
@@ -130,7 +130,7 @@ export class RaftLog {
    * its earlier entries has a higher term. Returns our last entry up to `index` with at most that
    * term.
    */
-  findConflictByTerm(index: LogIndex, term: Term): EntryId {
+  findConflictByTerm(index: LogIndex, term: Term): RaftEntryId {
     let at = Math.min(index, this.lastIndex);
     while (at > this.#base.index && defined(this.termAt(logIndex(at)), 'a term held') > term) at--;
     const found = logIndex(at);
@@ -138,7 +138,7 @@ export class RaftLog {
   }
 
   /** Returns the log changes since the last call, to be written to disk. Call `onWriteDone` once they are synced. */
-  takeChangesToWrite(): { truncateFrom: LogIndex | undefined; entries: readonly Entry[] } {
+  takeChangesToWrite(): { truncateFrom: LogIndex | undefined; entries: readonly RaftLogEntry[] } {
     const truncateFrom = this.#truncateFrom;
     const entries = this.#entries.slice(this.#offeredIndex - this.#base.index);
     this.#truncateFrom = undefined;
@@ -155,7 +155,7 @@ export class RaftLog {
   }
 
   /** Empties the log when a snapshot from the leader is installed. `base` is the snapshot's last entry. */
-  restore(base: EntryId): void {
+  restore(base: RaftEntryId): void {
     this.#base = base;
     this.#entries = [];
     this.#persistedIndex = base.index;

@@ -1,5 +1,5 @@
 /**
- * One replica of a Raft quorum, without I/O. Messages, time and proposals go in, `Ready` comes out.
+ * One replica of a Raft quorum, without I/O. Messages, time and proposals go in, `RaftReady` comes out.
  *
  *     node.step(message, nowMs)            handle a message
  *     node.tick(nowMs)                     call at `nextDeadlineMs()`
@@ -12,20 +12,25 @@
 import { assert, defined, unreachable } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex, type Term } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
-import type { Configuration, MembershipChange } from './configuration.ts';
-import { RaftCore, sameReplica, type LeaderRole, type RecoveredState } from './core.ts';
+import type { RaftConfiguration, MembershipChange } from './configuration.ts';
+import { RaftCore, sameReplica, type RaftLeaderRole, type RecoveredRaftState } from './core.ts';
 import * as election from './election.ts';
 import * as follower from './follower.ts';
 import * as leader from './leader.ts';
 import { appendAsLeader, hasCommittedInTerm } from './leader-state.ts';
-import { changeMembership, type MembershipResult } from './membership.ts';
-import { contradictionOf, validateMessage } from './message-check.ts';
-import type { Entry, Message, Snapshot, SnapshotMetadata } from './messages.ts';
+import { changeMembership, type RaftMembershipChangeResult } from './membership.ts';
+import { findRaftStateContradiction, validateRaftMessage } from './message-check.ts';
+import type {
+  RaftLogEntry,
+  RaftCoreMessage,
+  RaftStateSnapshot,
+  SnapshotMetadata,
+} from './messages.ts';
 import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from './replica-key.ts';
-import { checkOptions, DEFAULT_RAFT_OPTIONS, type RaftOptions } from './options.ts';
-import type { ProgressState } from './progress.ts';
-import type { HardState, Ready, RoleName, SoftState } from './ready.ts';
-import { startTransfer, type TransferResult } from './transfer.ts';
+import { checkRaftTimeouts, DEFAULT_RAFT_OPTIONS, type RaftOptions } from './options.ts';
+import type { RaftPeerProgressState } from './progress.ts';
+import type { HardState, RaftReady, RaftRoleName, SoftState } from './ready.ts';
+import { startLeadershipTransfer, type LeadershipTransferResult } from './transfer.ts';
 
 export interface NotLeader {
   readonly ok: false;
@@ -44,15 +49,15 @@ export type ProposeResult =
   | NotLeader
   | { readonly ok: false; readonly reason: 'tooLarge' | 'busy' | 'transferring' };
 
-export type ReadResult =
+export type RaftReadIndexResult =
   | { readonly ok: true }
   | NotLeader
   | { readonly ok: false; readonly reason: 'busy' };
 
-export interface PeerStatus {
+export interface RaftPeerStatus {
   readonly id: BrokerId;
   readonly voter: boolean;
-  readonly state: ProgressState;
+  readonly state: RaftPeerProgressState;
   readonly matchIndex: LogIndex;
   readonly nextIndex: LogIndex;
   readonly inflight: number;
@@ -64,7 +69,7 @@ export interface PeerStatus {
 
 export interface RaftStatus {
   readonly self: ReplicaKey;
-  readonly role: RoleName;
+  readonly role: RaftRoleName;
   readonly term: Term;
   readonly vote: ReplicaKey | undefined;
   readonly leaderId: BrokerId | undefined;
@@ -76,7 +81,7 @@ export interface RaftStatus {
   readonly persistedIndex: LogIndex;
   /** Entries up to here are no longer in memory. */
   readonly baseIndex: LogIndex;
-  readonly configuration: Configuration;
+  readonly configuration: RaftConfiguration;
   /** Index of the entry or snapshot with this configuration; 0 for the initial one. */
   readonly configurationIndex: LogIndex;
   readonly changePending: boolean;
@@ -84,12 +89,12 @@ export interface RaftStatus {
   readonly leadsForSure: boolean;
   readonly transferTo: BrokerId | undefined;
   /** The replication progress of the other members, sorted by id. It is empty unless this replica leads. */
-  readonly peers: readonly PeerStatus[];
+  readonly peers: readonly RaftPeerStatus[];
 }
 
 export interface RaftNodeOptions {
   readonly self: ReplicaKey;
-  readonly recovered: RecoveredState;
+  readonly recovered: RecoveredRaftState;
   /** Missing options use their defaults. */
   readonly raft?: Partial<RaftOptions>;
 }
@@ -99,7 +104,7 @@ interface PendingWrite {
   readonly id: number;
   readonly term: Term;
   readonly vote: ReplicaKey | undefined;
-  readonly snapshot: Snapshot | undefined;
+  readonly snapshot: RaftStateSnapshot | undefined;
 }
 
 export class RaftNode {
@@ -109,11 +114,11 @@ export class RaftNode {
   #offered: { readonly term: Term; readonly vote: ReplicaKey | undefined };
   #reported: SoftState | undefined;
   /** The leader's snapshot that `ready()` has already returned for writing, so that it is not returned twice. */
-  #offeredSnapshot: Snapshot | undefined;
+  #offeredSnapshot: RaftStateSnapshot | undefined;
 
   constructor(options: RaftNodeOptions, deps: { readonly random: Random; readonly nowMs: number }) {
     const raft = { ...DEFAULT_RAFT_OPTIONS, ...options.raft };
-    checkOptions(raft);
+    checkRaftTimeouts(raft);
     assert(
       options.self.directoryId !== UNKNOWN_DIRECTORY_ID,
       'a replica knows its own directory id',
@@ -153,12 +158,12 @@ export class RaftNode {
    * if it may. Changes nothing. The caller must also check that the sender is who it claims to be,
    * and that terms do not grow faster than elections can raise them.
    */
-  problemWith(message: Message): string | undefined {
-    return validateMessage(message) ?? contradictionOf(this.#core, message);
+  problemWith(message: RaftCoreMessage): string | undefined {
+    return validateRaftMessage(message) ?? findRaftStateContradiction(this.#core, message);
   }
 
   /** Handles a message. Messages for another replica and outdated ones have no effect. */
-  step(message: Message, nowMs: number): void {
+  step(message: RaftCoreMessage, nowMs: number): void {
     const core = this.#core;
     core.observe(nowMs);
     if (!this.#isAddressedToUs(message)) return;
@@ -176,7 +181,7 @@ export class RaftNode {
    * Whether the message is addressed to this node and its current data directory, and not to a disk
    * that was since wiped. A message without a directory id is accepted only by quorum members.
    */
-  #isAddressedToUs({ to, from }: Message): boolean {
+  #isAddressedToUs({ to, from }: RaftCoreMessage): boolean {
     const { self } = this.#core;
     if (to.id !== self.id || from.id === self.id) return false;
     if (to.directoryId === UNKNOWN_DIRECTORY_ID) return this.#core.isMember(self);
@@ -188,7 +193,7 @@ export class RaftNode {
    * while the current leader is alive, a vote request is ignored and the result is false, unless
    * that leader has asked for the election to transfer its leadership.
    */
-  #followsTerm({ body, term, from }: Message, nowMs: number): boolean {
+  #followsTerm({ body, term, from }: RaftCoreMessage, nowMs: number): boolean {
     const core = this.#core;
     const isTransfer = body.kind === 'vote' && body.transfer && term === core.term + 1;
     const unwanted = body.kind === 'vote' && !isTransfer && core.leaderIsAlive(nowMs);
@@ -202,7 +207,7 @@ export class RaftNode {
    * Tells an old leader or candidate the current term, so that it steps down and does not wait
    * forever.
    */
-  #refuseOldTerm({ body, from }: Message): void {
+  #refuseOldTerm({ body, from }: RaftCoreMessage): void {
     const core = this.#core;
     switch (body.kind) {
       case 'append':
@@ -228,7 +233,7 @@ export class RaftNode {
     }
   }
 
-  #stepInTerm(message: Message, nowMs: number): void {
+  #stepInTerm(message: RaftCoreMessage, nowMs: number): void {
     const core = this.#core;
     const { body, from } = message;
     switch (body.kind) {
@@ -238,13 +243,13 @@ export class RaftNode {
         return election.onVoteReply(core, message, body, nowMs);
       case 'append':
         follower.followLeader(core, from, nowMs);
-        return follower.onAppend(core, message, body);
+        return follower.onRaftAppend(core, message, body);
       case 'heartbeat':
         follower.followLeader(core, from, nowMs);
-        return follower.onHeartbeat(core, message, body);
+        return follower.onRaftHeartbeat(core, message, body);
       case 'snapshot':
         follower.followLeader(core, from, nowMs);
-        return follower.onSnapshot(core, message, body);
+        return follower.onInstallSnapshot(core, message, body);
       case 'appendReply':
         if (core.role.kind !== 'leader') return;
         return leader.onAppendReply(core, core.role, message, body, nowMs);
@@ -289,7 +294,7 @@ export class RaftNode {
    * Sets the initial members of a new cluster. Has no effect once members are known. The first
    * leader must write them to the log, by calling `changeMembership` with an empty `update`.
    */
-  bootstrap(members: Configuration, nowMs: number): void {
+  bootstrap(members: RaftConfiguration, nowMs: number): void {
     const core = this.#core;
     core.observe(nowMs);
     if (core.configurations.currentIndex > 0 || core.configuration.voters.length > 0) return;
@@ -330,7 +335,7 @@ export class RaftNode {
    * before answering, or in `droppedReads` if leadership was lost. With `awaitsHeartbeat`,
    * leadership is confirmed by the next regular heartbeats, so that no extra ones are sent.
    */
-  readIndex(context: number, nowMs: number, awaitsHeartbeat = false): ReadResult {
+  readIndex(context: number, nowMs: number, awaitsHeartbeat = false): RaftReadIndexResult {
     const core = this.#core;
     core.observe(nowMs);
     const role = this.#leaderRole();
@@ -341,7 +346,10 @@ export class RaftNode {
   }
 
   /** Appends a membership change on the leader. The change is complete once `ready()` reports it as committed. */
-  changeMembership(change: MembershipChange, nowMs: number): MembershipResult | NotLeader {
+  changeMembership(
+    change: MembershipChange,
+    nowMs: number,
+  ): RaftMembershipChangeResult | NotLeader {
     const core = this.#core;
     core.observe(nowMs);
     const role = this.#leaderRole();
@@ -350,15 +358,18 @@ export class RaftNode {
   }
 
   /** Starts to transfer leadership to `to`, by default to the most up-to-date voter. */
-  transferLeadership(to: BrokerId | undefined, nowMs: number): TransferResult | NotLeader {
+  transferLeadership(
+    to: BrokerId | undefined,
+    nowMs: number,
+  ): LeadershipTransferResult | NotLeader {
     const core = this.#core;
     core.observe(nowMs);
     const role = this.#leaderRole();
     if (role === undefined || role.leaving) return this.#notLeader();
-    return startTransfer(core, role, to, nowMs);
+    return startLeadershipTransfer(core, role, to, nowMs);
   }
 
-  #leaderRole(): LeaderRole | undefined {
+  #leaderRole(): RaftLeaderRole | undefined {
     return this.#core.role.kind === 'leader' ? this.#core.role : undefined;
   }
 
@@ -372,13 +383,13 @@ export class RaftNode {
    * Returns what the caller must write, send and apply next, or undefined if there is nothing. It
    * may be called while the writes of earlier results are still in progress.
    */
-  ready(nowMs: number): Ready | undefined {
+  ready(nowMs: number): RaftReady | undefined {
     const core = this.#core;
     core.observe(nowMs);
-    if (core.role.kind === 'leader') leader.sendPending(core, core.role, nowMs);
+    if (core.role.kind === 'leader') leader.sendPendingLeaderMessages(core, core.role, nowMs);
     if (!this.#hasEffects()) return undefined;
     const { truncateFrom, entries } = core.log.takeChangesToWrite();
-    const ready: Ready = {
+    const ready: RaftReady = {
       id: ++this.#lastReadyId,
       hardState: this.#takeHardState(),
       snapshot: this.#takeSnapshot(),
@@ -439,7 +450,7 @@ export class RaftNode {
     return log.persistedIndex < commit ? log.persistedIndex : commit;
   }
 
-  #takeSnapshot(): Snapshot | undefined {
+  #takeSnapshot(): RaftStateSnapshot | undefined {
     const { installing } = this.#core;
     if (installing === this.#offeredSnapshot) return undefined;
     this.#offeredSnapshot = installing;
@@ -452,7 +463,7 @@ export class RaftNode {
     return core.log.persistedIndex < core.commit ? core.log.persistedIndex : core.commit;
   }
 
-  #takeCommitted(): readonly Entry[] {
+  #takeCommitted(): readonly RaftLogEntry[] {
     const core = this.#core;
     const to = this.#appliableIndex();
     if (core.appliedIndex >= to) return [];
@@ -516,7 +527,7 @@ export class RaftNode {
    * The snapshot is durable: followers may get it now, and the entries it covers are dropped from
    * memory, except the newest `retainedEntries`. Has no effect if a newer snapshot is known.
    */
-  compact(snapshot: Snapshot): void {
+  compact(snapshot: RaftStateSnapshot): void {
     const core = this.#core;
     assert(snapshot.index <= core.appliedIndex, 'only applied entries are compacted', {
       index: snapshot.index,
@@ -555,7 +566,7 @@ export class RaftNode {
   }
 
   /** The newest configuration in the log, committed or not. It is the one in use. */
-  get configuration(): Configuration {
+  get configuration(): RaftConfiguration {
     return this.#core.configuration;
   }
 
@@ -569,12 +580,12 @@ export class RaftNode {
   }
 
   /** Entries `from` to `to` that are still in memory, for checks and dumps. */
-  entries(from: LogIndex, to: LogIndex): readonly Entry[] {
+  entries(from: LogIndex, to: LogIndex): readonly RaftLogEntry[] {
     return this.#core.log.slice(from, to, Infinity);
   }
 }
 
-function peersOf(core: RaftCore, role: LeaderRole): PeerStatus[] {
+function peersOf(core: RaftCore, role: RaftLeaderRole): RaftPeerStatus[] {
   const { voters, learners } = core.configuration;
   return [...voters, ...learners]
     .toSorted((a, b) => a.id - b.id)

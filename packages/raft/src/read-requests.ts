@@ -6,7 +6,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { logIndex, type LogIndex } from '@relevo/base/ids';
-import type { ReadState } from './ready.ts';
+import type { RaftReadIndexState } from './ready.ts';
 
 interface Round {
   readonly number: number;
@@ -14,7 +14,7 @@ interface Round {
   readonly contexts: readonly number[];
 }
 
-export class ReadRequests {
+export class RaftReadIndexRequests {
   #round = 0;
   #waiting: number[] = [];
   #hasUrgent = false;
@@ -55,8 +55,8 @@ export class ReadRequests {
   }
 
   /** Removes and returns the reads confirmed by `ackedRound`, the highest heartbeat number a majority has echoed. */
-  confirmed(ackedRound: number): ReadState[] {
-    const states: ReadState[] = [];
+  confirmed(ackedRound: number): RaftReadIndexState[] {
+    const states: RaftReadIndexState[] = [];
     let last = logIndex(0);
     while (this.#rounds[0] !== undefined && this.#rounds[0].number <= ackedRound) {
       const { index, contexts } = this.#rounds[0];

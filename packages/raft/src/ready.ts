@@ -4,7 +4,7 @@
  * requires.
  */
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
-import type { Entry, Message, Snapshot } from './messages.ts';
+import type { RaftLogEntry, RaftCoreMessage, RaftStateSnapshot } from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
 
 /** The persistent state of figure 2 in the Raft paper. */
@@ -20,16 +20,16 @@ export interface HardState {
   readonly commit: LogIndex;
 }
 
-export type RoleName = 'follower' | 'preCandidate' | 'candidate' | 'leader';
+export type RaftRoleName = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 export interface SoftState {
-  readonly role: RoleName;
+  readonly role: RaftRoleName;
   readonly term: Term;
   /** Undefined if no leader is known. */
   readonly leaderId: BrokerId | undefined;
 }
 
-export interface ReadState {
+export interface RaftReadIndexState {
   /** The context passed to `readIndex`. */
   readonly context: number;
   /** Answer the read once the state machine has applied this index. */
@@ -42,7 +42,7 @@ export interface ReadState {
  * this Ready (if any) and of all earlier ones are durable, call `persisted(id)`, and then send
  * `messagesAfterPersist`.
  */
-export interface Ready {
+export interface RaftReady {
   /** The sequence number of this Ready, one higher than that of the previous one. */
   readonly id: number;
 
@@ -54,32 +54,32 @@ export interface Ready {
    * write `entries`. Once the snapshot is durable, restore the state machine from it. Raft returns
    * no further committed entries until then.
    */
-  readonly snapshot: Snapshot | undefined;
+  readonly snapshot: RaftStateSnapshot | undefined;
 
   /** Remove the stored entries from this index on, before you write `entries`. */
   readonly truncateFrom: LogIndex | undefined;
 
   /** The new log entries, without gaps. Write and sync them after `hardState`, `snapshot` and `truncateFrom`. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftLogEntry[];
 
   /** Messages to send right away and in order, without waiting for any disk write. */
-  readonly messages: readonly Message[];
+  readonly messages: readonly RaftCoreMessage[];
 
   /** Send in this order, but only when this Ready is durable: they acknowledge what it contains. */
-  readonly messagesAfterPersist: readonly Message[];
+  readonly messagesAfterPersist: readonly RaftCoreMessage[];
 
   /**
    * Apply now, in order: these entries are durable here and on a majority. No gaps from one Ready
    * to the next, except after a `snapshot`. Contains all kinds of entries; only `data` is for the
    * state machine.
    */
-  readonly committed: readonly Entry[];
+  readonly committed: readonly RaftLogEntry[];
 
   /** The replica's role, term and known leader, if any has changed. Usable without waiting for disk writes. */
   readonly softState: SoftState | undefined;
 
   /** Reads for which a majority has confirmed that we lead. */
-  readonly readStates: readonly ReadState[];
+  readonly readStates: readonly RaftReadIndexState[];
 
   /** Contexts of reads that will not be answered, because leadership was lost. */
   readonly droppedReads: readonly number[];

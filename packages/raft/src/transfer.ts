@@ -4,21 +4,21 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { isVoter } from './configuration.ts';
-import type { RaftCore, LeaderRole } from './core.ts';
+import type { RaftCore, RaftLeaderRole } from './core.ts';
 import type { ReplicaKey } from './replica-key.ts';
 
 /** `problem` is a text for users. */
-export type TransferResult =
+export type LeadershipTransferResult =
   | { readonly ok: true; readonly to: BrokerId }
   | { readonly ok: false; readonly problem: string };
 
 /** Starts handing leadership to `to`, by default the most up-to-date voter. Replaces any transfer to another node. */
-export function startTransfer(
+export function startLeadershipTransfer(
   core: RaftCore,
-  role: LeaderRole,
+  role: RaftLeaderRole,
   to: BrokerId | undefined,
   nowMs: number,
-): TransferResult {
+): LeadershipTransferResult {
   if (core.changePending) {
     return { ok: false, problem: 'a membership change is not committed yet; try again' };
   }
@@ -42,7 +42,7 @@ export function startTransfer(
 }
 
 /** Tells the target to start an election once it has all entries. */
-export function sendTimeoutNowIfCaughtUp(core: RaftCore, role: LeaderRole): void {
+export function sendTimeoutNowIfCaughtUp(core: RaftCore, role: RaftLeaderRole): void {
   const { transfer } = role;
   if (transfer === undefined) return;
   const target = core.replicaOf(transfer.to);
@@ -55,13 +55,13 @@ export function sendTimeoutNowIfCaughtUp(core: RaftCore, role: LeaderRole): void
 }
 
 /** We are no longer a voter, and that is committed: let another voter lead. */
-export function stepDownAfterRemoval(core: RaftCore, role: LeaderRole, nowMs: number): void {
+export function stepDownAfterRemoval(core: RaftCore, role: RaftLeaderRole, nowMs: number): void {
   const successor = bestSuccessor(core, role);
   if (successor !== undefined) core.send(successor, { kind: 'timeoutNow' });
   core.becomeFollower(core.term, undefined, nowMs);
 }
 
-function bestSuccessor(core: RaftCore, role: LeaderRole): ReplicaKey | undefined {
+function bestSuccessor(core: RaftCore, role: RaftLeaderRole): ReplicaKey | undefined {
   let best: ReplicaKey | undefined;
   let bestMatch = -1;
   for (const voter of core.otherVoters()) {
@@ -73,4 +73,5 @@ function bestSuccessor(core: RaftCore, role: LeaderRole): ReplicaKey | undefined
   return best;
 }
 
-const matchOf = (role: LeaderRole, id: BrokerId): number => role.peers.get(id)?.matchIndex ?? -1;
+const matchOf = (role: RaftLeaderRole, id: BrokerId): number =>
+  role.peers.get(id)?.matchIndex ?? -1;

@@ -1,10 +1,10 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { brokerId } from '@relevo/base/ids';
 import {
-  applyChange,
-  decodeConfiguration,
-  encodeConfiguration,
-  makeConfiguration,
+  applyMembershipChange,
+  decodeRaftConfiguration,
+  encodeRaftConfiguration,
+  makeRaftConfiguration,
   reachedByMajority,
   type MembershipChange,
 } from '#compiled/configuration';
@@ -12,7 +12,7 @@ import { describe, expect, test } from 'vitest';
 import { directoryOf, memberOf } from './replica.ts';
 
 const id = brokerId;
-const three = makeConfiguration([memberOf(1), memberOf(2), memberOf(3)], [memberOf(4)]);
+const three = makeRaftConfiguration([memberOf(1), memberOf(2), memberOf(3)], [memberOf(4)]);
 
 describe('changes', () => {
   test.each<[string, MembershipChange, number[], number[]]>([
@@ -22,7 +22,7 @@ describe('changes', () => {
     ['remove a voter', { kind: 'remove', id: id(2) }, [1, 3], [4]],
     ['remove a learner', { kind: 'remove', id: id(4) }, [1, 2, 3], []],
   ])('%s', (_name, change, voters, learners) => {
-    const result = applyChange(three, change);
+    const result = applyMembershipChange(three, change);
     if (!result.ok) throw new Error(result.problem);
     expect(result.configuration.voters.map((member) => member.id)).toEqual(voters);
     expect(result.configuration.learners.map((member) => member.id)).toEqual(learners);
@@ -49,25 +49,25 @@ describe('changes', () => {
       /not node2-disk2/,
     ],
   ])('refused: %s', (_name, change, problem) => {
-    const result = applyChange(three, change);
+    const result = applyMembershipChange(three, change);
     expect(result.ok ? '' : result.problem).toMatch(problem);
   });
 
   test('the last voter cannot be removed', () => {
-    const alone = makeConfiguration([memberOf(1)]);
-    expect(applyChange(alone, { kind: 'remove', id: id(1) }).ok).toBe(false);
-    expect(applyChange(alone, { kind: 'demote', id: id(1) }).ok).toBe(false);
+    const alone = makeRaftConfiguration([memberOf(1)]);
+    expect(applyMembershipChange(alone, { kind: 'remove', id: id(1) }).ok).toBe(false);
+    expect(applyMembershipChange(alone, { kind: 'demote', id: id(1) }).ok).toBe(false);
   });
 
   test('an update adds a missing directory id and changes an address', () => {
-    const unpinned = makeConfiguration([memberOf(1, false), memberOf(2)]);
+    const unpinned = makeRaftConfiguration([memberOf(1, false), memberOf(2)]);
     const members = [memberOf(1), { ...memberOf(2), address: 'elsewhere:9' }];
-    const result = applyChange(unpinned, { kind: 'update', members });
-    expect(result).toEqual({ ok: true, configuration: makeConfiguration(members) });
+    const result = applyMembershipChange(unpinned, { kind: 'update', members });
+    expect(result).toEqual({ ok: true, configuration: makeRaftConfiguration(members) });
   });
 
   test('an id appears only once', () => {
-    expect(() => makeConfiguration([memberOf(1)], [memberOf(1)])).toThrow('once');
+    expect(() => makeRaftConfiguration([memberOf(1)], [memberOf(1)])).toThrow('once');
   });
 });
 
@@ -79,14 +79,14 @@ describe('majorities', () => {
     { values: [1, 5, 9, 9], reached: 5 },
     { values: [0, 0, 3, 4, 5], reached: 3 },
   ])('of $values: $reached', ({ values, reached }) => {
-    const voters = makeConfiguration(values.map((_, at) => memberOf(at + 1)));
+    const voters = makeRaftConfiguration(values.map((_, at) => memberOf(at + 1)));
     expect(reachedByMajority(voters, (voter) => values[voter - 1] ?? 0)).toBe(reached);
   });
 });
 
 describe('encoding', () => {
   test('round trip', () => {
-    expect(decodeConfiguration(encodeConfiguration(three))).toEqual(three);
+    expect(decodeRaftConfiguration(encodeRaftConfiguration(three))).toEqual(three);
   });
 
   test.each([
@@ -98,6 +98,6 @@ describe('encoding', () => {
     '{"voters":[{"id":1.5,"directoryId":"","address":""}],"learners":[]}',
     '{"voters":[{"id":1,"directoryId":"short","address":""}],"learners":[]}',
   ])('refused: %s', (text) => {
-    expect(() => decodeConfiguration(utf8Encode(text))).toThrow();
+    expect(() => decodeRaftConfiguration(utf8Encode(text))).toThrow();
   });
 });

@@ -1,13 +1,17 @@
 /** How transcripts print messages and Readies. An entry is printed as `index@term`. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { decodeConfiguration, type Configuration, type Member } from '#compiled/configuration';
-import type { Entry, Message, MessageBody } from '#compiled/messages';
-import type { Ready, RoleName } from '#compiled/ready';
+import {
+  decodeRaftConfiguration,
+  type RaftConfiguration,
+  type RaftMember,
+} from '#compiled/configuration';
+import type { RaftLogEntry, RaftCoreMessage, RaftCoreMessageBody } from '#compiled/messages';
+import type { RaftReady, RaftRoleName } from '#compiled/ready';
 
-export const describeMessage = (message: Message): string =>
+export const describeMessage = (message: RaftCoreMessage): string =>
   `${message.from.id} > ${message.to.id}  term ${message.term}  ${describeBody(message.body)}`;
 
-function describeBody(body: MessageBody): string {
+function describeBody(body: RaftCoreMessageBody): string {
   switch (body.kind) {
     case 'preVote':
       return `pre-vote for term ${body.nextTerm}? log ${body.lastIndex}@${body.lastTerm}`;
@@ -39,13 +43,13 @@ function describeBody(body: MessageBody): string {
 
 const ENTRIES_SHOWN = 6;
 
-function describeEntries(entries: readonly Entry[]): string {
+function describeEntries(entries: readonly RaftLogEntry[]): string {
   if (entries.length === 0) return 'nothing';
   const shown = entries.slice(0, ENTRIES_SHOWN).map(describeEntry).join(' ');
   return entries.length > ENTRIES_SHOWN ? `${shown} … (${entries.length})` : shown;
 }
 
-export function describeEntry(entry: Entry): string {
+export function describeEntry(entry: RaftLogEntry): string {
   const at = `${entry.index}@${entry.term}`;
   switch (entry.kind) {
     case 'data': {
@@ -53,19 +57,19 @@ export function describeEntry(entry: Entry): string {
       return text.length > 8 ? `${at}(${text.length} bytes)` : `${at}"${text}"`;
     }
     case 'configuration':
-      return `${at}{${describeConfiguration(decodeConfiguration(entry.data))}}`;
+      return `${at}{${describeConfiguration(decodeRaftConfiguration(entry.data))}}`;
     case 'leaderStart':
       return `${at}start`;
   }
 }
 
-export function describeConfiguration({ voters, learners }: Configuration): string {
-  const names = (members: readonly Member[]): string => members.map(nameOf).join(' ');
+export function describeConfiguration({ voters, learners }: RaftConfiguration): string {
+  const names = (members: readonly RaftMember[]): string => members.map(nameOf).join(' ');
   const learning = learners.length > 0 ? ` learners ${names(learners)}` : '';
   return `voters ${names(voters)}${learning}`;
 }
 
-function nameOf({ id, directoryId }: Member): string {
+function nameOf({ id, directoryId }: RaftMember): string {
   if (directoryId === '') return `${id}?`;
   const generation = /disk(\d+)/.exec(directoryId)?.[1] ?? '1';
   return generation === '1' ? `${id}` : `${id}(disk ${generation})`;
@@ -73,7 +77,7 @@ function nameOf({ id, directoryId }: Member): string {
 
 export function describeRole(
   id: number,
-  state: { role: RoleName; term: number; leaderId: number | undefined },
+  state: { role: RaftRoleName; term: number; leaderId: number | undefined },
 ): string {
   const { role, term, leaderId } = state;
   const leads = leaderId === undefined ? 'nobody' : `${leaderId}`;
@@ -82,7 +86,7 @@ export function describeRole(
     : `${id} is ${role} in term ${term}`;
 }
 
-export function describeReady(id: number, ready: Ready): string[] {
+export function describeReady(id: number, ready: RaftReady): string[] {
   const lines: string[] = [];
   if (ready.softState !== undefined) lines.push(describeRole(id, ready.softState));
   const writes: string[] = [];

@@ -6,11 +6,11 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { logIndex } from '@relevo/base/ids';
 import {
-  decodeConfiguration,
-  makeConfiguration,
-  type Configuration,
+  decodeRaftConfiguration,
+  makeRaftConfiguration,
+  type RaftConfiguration,
 } from '#compiled/configuration';
-import type { Entry, Message } from '#compiled/messages';
+import type { RaftLogEntry, RaftCoreMessage } from '#compiled/messages';
 import type { RaftOptions } from '#compiled/options';
 import { RaftNode } from '#compiled/raft-node';
 import { SafetyChecker } from './safety-checker.ts';
@@ -21,7 +21,7 @@ import { describeConfiguration, describeMessage, describeReady, describeRole } f
 
 export interface Weather {
   /** Delivery delay in milliseconds; undefined if the message is lost. */
-  delayMs(message: Message): number | undefined;
+  delayMs(message: RaftCoreMessage): number | undefined;
   /** Time until a write is durable, in milliseconds. */
   syncMs(): number;
 }
@@ -29,7 +29,7 @@ export interface Weather {
 export const CALM: Weather = { delayMs: () => 1, syncMs: () => 0 };
 
 interface OnTheWay {
-  readonly message: Message;
+  readonly message: RaftCoreMessage;
   readonly dueMs: number;
 }
 
@@ -53,7 +53,7 @@ export class RaftCluster {
   weather: Weather;
   nowMs = 0;
   onTheWay: OnTheWay[] = [];
-  readonly #bootstrap: Configuration;
+  readonly #bootstrap: RaftConfiguration;
   readonly #raft: Partial<RaftOptions>;
   readonly #cuts = new Set<string>();
   readonly #trace: (line: string) => void;
@@ -61,7 +61,7 @@ export class RaftCluster {
 
   constructor(options: ClusterOptions) {
     const pinned = options.pinned ?? true;
-    this.#bootstrap = makeConfiguration(
+    this.#bootstrap = makeRaftConfiguration(
       options.voters.map((id) => memberOf(id, pinned)),
       (options.learners ?? []).map((id) => memberOf(id, pinned)),
     );
@@ -108,7 +108,7 @@ export class RaftCluster {
     const replica = this.replica(id);
     // A new node, or one with a wiped disk, does not know the members until a leader tells it.
     const founder = this.#knows(id) && replica.generation === 1;
-    const bootstrap = founder ? this.#bootstrap : makeConfiguration([]);
+    const bootstrap = founder ? this.#bootstrap : makeRaftConfiguration([]);
     replica.applied = textsOf(replica.stored.snapshot?.data);
     replica.appliedIndex = replica.stored.snapshot?.index ?? 0;
     replica.writes = [];
@@ -200,7 +200,7 @@ export class RaftCluster {
     this.#send(ready.messagesAfterPersist);
   }
 
-  #send(messages: readonly Message[]): void {
+  #send(messages: readonly RaftCoreMessage[]): void {
     for (const message of messages) {
       const delayMs = this.weather.delayMs(message);
       if (this.isCut(message.from.id, message.to.id) || delayMs === undefined) {
@@ -211,7 +211,7 @@ export class RaftCluster {
     }
   }
 
-  #apply(replica: Replica, committed: readonly Entry[]): void {
+  #apply(replica: Replica, committed: readonly RaftLogEntry[]): void {
     for (const entry of committed) {
       this.checker.applied(replica, entry);
       replica.appliedIndex = entry.index;
@@ -361,11 +361,11 @@ export class RaftCluster {
   }
 
   /** All configurations that any node, running or not, may still use. */
-  everyConfiguration(): Configuration[] {
+  everyConfiguration(): RaftConfiguration[] {
     return [...this.replicas.values()].flatMap(({ node, stored }) => {
       const found = stored.entries
         .filter((entry) => entry.kind === 'configuration')
-        .map((entry) => decodeConfiguration(entry.data));
+        .map((entry) => decodeRaftConfiguration(entry.data));
       if (stored.snapshot !== undefined) found.push(stored.snapshot.configuration);
       if (found.length === 0) found.push(this.#bootstrap);
       return node === undefined ? found : [...found, node.status().configuration];

@@ -1,9 +1,9 @@
 import { logIndex, term } from '@relevo/base/ids';
-import type { Entry } from '#compiled/messages';
+import type { RaftLogEntry } from '#compiled/messages';
 import { RaftLog } from '#compiled/raft-log';
 import { describe, expect, test } from 'vitest';
 
-const entry = (index: number, ofTerm: number, bytes = 1): Entry => ({
+const entry = (index: number, ofTerm: number, bytes = 1): RaftLogEntry => ({
   index: logIndex(index),
   term: term(ofTerm),
   kind: 'data',

@@ -1,7 +1,7 @@
 import { brokerId, uuid, type BrokerId } from '@relevo/base/ids';
-import type { Member } from '#compiled/configuration';
+import type { RaftMember } from '#compiled/configuration';
 import type { RaftNode } from '#compiled/raft-node';
-import type { Ready } from '#compiled/ready';
+import type { RaftReady } from '#compiled/ready';
 import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from '#compiled/replica-key';
 import { StoredState } from './stored-state.ts';
 
@@ -19,7 +19,7 @@ export class Replica {
   stored = new StoredState();
   node: RaftNode | undefined;
   /** Readies that are not durable yet, and when they will be. */
-  writes: { readonly ready: Ready; readonly dueMs: number }[] = [];
+  writes: { readonly ready: RaftReady; readonly dueMs: number }[] = [];
   applied: Applied[] = [];
   appliedIndex = 0;
   diskHolds = false;
@@ -33,10 +33,10 @@ export class Replica {
   }
 }
 
-export const directoryOf = (id: number, generation = 1): Member['directoryId'] =>
+export const directoryOf = (id: number, generation = 1): RaftMember['directoryId'] =>
   uuid(`node${id}-disk${generation}-`.padEnd(22, 'x').slice(0, 22));
 
-export const memberOf = (id: number, pinned = true): Member => ({
+export const memberOf = (id: number, pinned = true): RaftMember => ({
   id: brokerId(id),
   directoryId: pinned ? directoryOf(id) : UNKNOWN_DIRECTORY_ID,
   address: `node${id}:1`,

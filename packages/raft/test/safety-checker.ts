@@ -5,7 +5,7 @@
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { majorityOf } from '#compiled/configuration';
-import type { Entry } from '#compiled/messages';
+import type { RaftLogEntry } from '#compiled/messages';
 import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from '#compiled/replica-key';
 import type { RaftStatus } from '#compiled/raft-node';
 import type { Replica } from './replica.ts';
@@ -24,7 +24,7 @@ interface Seen {
 export class SafetyChecker {
   readonly #cluster: CheckedCluster;
   readonly leaders = new Map<number, number>();
-  readonly chosen = new Map<number, Entry>();
+  readonly chosen = new Map<number, RaftLogEntry>();
   /** The highest commit index of any leader. */
   chosenTo = 0;
   readonly #seen = new Map<number, Seen>();
@@ -48,7 +48,7 @@ export class SafetyChecker {
     this.#holds(index >= least, `read ${context} sees ${index}, but ${least} was committed before`);
   }
 
-  applied(replica: Replica, entry: Entry): void {
+  applied(replica: Replica, entry: RaftLogEntry): void {
     this.#holds(
       entry.index === replica.appliedIndex + 1,
       `node ${replica.id} applied ${entry.index} after ${replica.appliedIndex}`,
@@ -60,7 +60,7 @@ export class SafetyChecker {
     this.#choose(entry, `node ${replica.id} applied`);
   }
 
-  #choose(entry: Entry, what: string): void {
+  #choose(entry: RaftLogEntry, what: string): void {
     const before = this.chosen.get(entry.index);
     if (before === undefined) this.chosen.set(entry.index, entry);
     const same =
@@ -134,11 +134,11 @@ export class SafetyChecker {
     }
   }
 
-  #entriesOf(replica: Replica, to: number): readonly Entry[] {
+  #entriesOf(replica: Replica, to: number): readonly RaftLogEntry[] {
     const status = replica.node?.status();
     if (status === undefined || status.baseIndex >= to) return [];
-    const first = (status.baseIndex + 1) as Entry['index'];
-    return replica.node?.entries(first, to as Entry['index']) ?? [];
+    const first = (status.baseIndex + 1) as RaftLogEntry['index'];
+    return replica.node?.entries(first, to as RaftLogEntry['index']) ?? [];
   }
 
   /** What a leader commits is on the disks of a majority. */

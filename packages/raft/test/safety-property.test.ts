@@ -5,8 +5,8 @@
  * everything is repaired and all nodes must agree.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import type { Member, MembershipChange } from '#compiled/configuration';
-import type { Message } from '#compiled/messages';
+import type { RaftMember, MembershipChange } from '#compiled/configuration';
+import type { RaftCoreMessage } from '#compiled/messages';
 import { UNKNOWN_DIRECTORY_ID } from '#compiled/replica-key';
 import { describe, expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
@@ -33,7 +33,7 @@ class StormyWeather implements Weather {
     this.#syncMs = random.pick([0, 1, 20]);
   }
 
-  delayMs(_message: Message): number | undefined {
+  delayMs(_message: RaftCoreMessage): number | undefined {
     if (this.calm) return 1;
     if (this.#random.chance(this.#lossRate)) return undefined;
     // A long tail, so that messages arrive out of order.
@@ -203,7 +203,7 @@ class History {
     });
   }
 
-  #isWhole({ id, directoryId }: Member): boolean {
+  #isWhole({ id, directoryId }: RaftMember): boolean {
     return (
       directoryId === UNKNOWN_DIRECTORY_ID ||
       this.cluster.replica(id).key.directoryId === directoryId

@@ -1,14 +1,14 @@
 import { logIndex, term } from '@relevo/base/ids';
-import type { Configuration } from '#compiled/configuration';
-import type { RecoveredState } from '#compiled/core';
-import type { Entry, Snapshot } from '#compiled/messages';
-import type { HardState, Ready } from '#compiled/ready';
+import type { RaftConfiguration } from '#compiled/configuration';
+import type { RecoveredRaftState } from '#compiled/core';
+import type { RaftLogEntry, RaftStateSnapshot } from '#compiled/messages';
+import type { HardState, RaftReady } from '#compiled/ready';
 
 /** The durable state of a replica. */
 export class StoredState {
   hardState: HardState = { term: term(0), vote: undefined, commit: logIndex(0) };
-  snapshot: Snapshot | undefined;
-  entries: Entry[] = [];
+  snapshot: RaftStateSnapshot | undefined;
+  entries: RaftLogEntry[] = [];
 
   /** The last index of the stored log. */
   get lastIndex(): number {
@@ -16,10 +16,10 @@ export class StoredState {
   }
 
   /**
-   * Writes a Ready in the order that `Ready` requires. `steps` stops early, like a crash: the hard
+   * Writes a Ready in the order that `RaftReady` requires. `steps` stops early, like a crash: the hard
    * state, the snapshot, the truncation and each entry are one step.
    */
-  write(ready: Ready, steps = Infinity): void {
+  write(ready: RaftReady, steps = Infinity): void {
     const acts: (() => void)[] = [];
     const { hardState, snapshot, truncateFrom } = ready;
     if (hardState !== undefined) acts.push(() => (this.hardState = hardState));
@@ -38,7 +38,7 @@ export class StoredState {
     this.entries = this.entries.filter((entry) => entry.index < from);
   }
 
-  append(entry: Entry): void {
+  append(entry: RaftLogEntry): void {
     if (entry.index !== this.lastIndex + 1) {
       throw new Error(`storage got entry ${entry.index} after ${this.lastIndex}`);
     }
@@ -46,7 +46,7 @@ export class StoredState {
   }
 
   /** Stores a snapshot of the state machine and drops the log that it covers. */
-  compact(snapshot: Snapshot): void {
+  compact(snapshot: RaftStateSnapshot): void {
     this.snapshot = snapshot;
     this.entries = this.entries.filter((entry) => entry.index > snapshot.index);
   }
@@ -57,7 +57,7 @@ export class StoredState {
     return this.entries.some((entry) => entry.index === index && entry.term === term);
   }
 
-  recovered(bootstrap: Configuration): RecoveredState {
+  recovered(bootstrap: RaftConfiguration): RecoveredRaftState {
     const { hardState, snapshot, entries } = this;
     return { hardState, snapshot, entries: [...entries], bootstrap };
   }

@@ -30,7 +30,7 @@
  */
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { MembershipChange } from '#compiled/configuration';
-import type { Entry } from '#compiled/messages';
+import type { RaftLogEntry } from '#compiled/messages';
 import type { RaftOptions } from '#compiled/options';
 import { describeConfiguration, describeEntry, describeMessage } from './describe.ts';
 import { RaftCluster } from './raft-cluster.ts';
@@ -194,7 +194,7 @@ export class Interpreter {
     const values = new Map(words.map((word) => word.split('=') as [string, string]));
     const { stored } = this.#it.replica(Number(id));
     const terms = (values.get('log') ?? '').split(',').filter((text) => text !== '');
-    stored.entries = terms.map((text, at): Entry => {
+    stored.entries = terms.map((text, at): RaftLogEntry => {
       const data = new TextEncoder().encode(`t${text}`);
       return { index: logIndex(at + 1), term: term(Number(text)), kind: 'data', data };
     });

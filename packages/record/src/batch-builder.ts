@@ -42,12 +42,12 @@ import type { CompressionType } from './compression.ts';
 import { setInt16, setInt32, setInt64 } from './ints.ts';
 
 /** Text is written as UTF-8. */
-export type FieldInput = Uint8Array | string | null;
+export type RecordFieldInput = Uint8Array | string | null;
 export type HeaderInput = readonly [name: string, value: Uint8Array | null];
 
 export const NO_HEADERS: readonly HeaderInput[] = [];
 
-export interface BatchOptions {
+export interface BatchBuilderOptions {
   /** Default: 0; the leader sets it. */
   readonly baseOffset?: Offset;
   /** Default: -1; the leader sets it. */
@@ -115,8 +115,8 @@ export class BatchBuilder {
 
   /** The exact value of `sizeInBytes` after this append. */
   sizeAfter(
-    key: FieldInput,
-    value: FieldInput,
+    key: RecordFieldInput,
+    value: RecordFieldInput,
     headers: readonly HeaderInput[],
     timestampMs: number,
   ): number {
@@ -130,8 +130,8 @@ export class BatchBuilder {
   }
 
   hasRoomFor(
-    key: FieldInput,
-    value: FieldInput,
+    key: RecordFieldInput,
+    value: RecordFieldInput,
     headers: readonly HeaderInput[],
     timestampMs: number,
     maxBytes: number,
@@ -140,8 +140,8 @@ export class BatchBuilder {
   }
 
   append(
-    key: FieldInput,
-    value: FieldInput,
+    key: RecordFieldInput,
+    value: RecordFieldInput,
     headers: readonly HeaderInput[],
     timestampMs: number,
   ): void {
@@ -154,8 +154,8 @@ export class BatchBuilder {
    * `timestampMs` is an integer from `TIMESTAMP_MIN_MS` to `TIMESTAMP_MAX_MS`.
    */
   tryAppend(
-    key: FieldInput,
-    value: FieldInput,
+    key: RecordFieldInput,
+    value: RecordFieldInput,
     headers: readonly HeaderInput[],
     timestampMs: number,
     maxBytes: number,
@@ -206,7 +206,7 @@ export class BatchBuilder {
    * Completes the batch and empties the builder. Needs at least one record. Without `compressed` it
    * returns the builder's own buffer, not a copy.
    */
-  build(options: BatchOptions, crc32c: Crc32c): Uint8Array {
+  build(options: BatchBuilderOptions, crc32c: Crc32c): Uint8Array {
     assert(this.#count > 0, 'a batch needs at least one record');
     const { compressed } = options;
     let batch: Uint8Array;
@@ -272,13 +272,17 @@ export class BatchBuilder {
 }
 
 /** Header fields that depend on the records. */
-export interface RecordsFacts {
+export interface RecordDerivedHeaderFields {
   readonly recordCount: number;
   readonly baseTimestamp: number;
   readonly maxTimestamp: number;
 }
 
-function writeHeader(batch: Uint8Array, options: BatchOptions, records: RecordsFacts): void {
+function writeHeader(
+  batch: Uint8Array,
+  options: BatchBuilderOptions,
+  records: RecordDerivedHeaderFields,
+): void {
   const attributes =
     compressionNumber(options.compressed?.type ?? 'none') |
     (options.timestampType === 'logAppendTime' ? LOG_APPEND_TIME_BIT : 0) |
@@ -298,12 +302,12 @@ function writeHeader(batch: Uint8Array, options: BatchOptions, records: RecordsF
   setInt32(batch, RECORD_COUNT_AT, records.recordCount);
 }
 
-function encoded(field: FieldInput): Uint8Array | null {
+function encoded(field: RecordFieldInput): Uint8Array | null {
   return typeof field === 'string' ? utf8Encode(field) : field;
 }
 
 /** Length in bytes; -1 for null. */
-function fieldSize(field: FieldInput): number {
+function fieldSize(field: RecordFieldInput): number {
   if (field === null) return -1;
   return typeof field === 'string' ? utf8Size(field) : field.length;
 }

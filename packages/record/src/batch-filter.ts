@@ -13,12 +13,12 @@ export interface AbortedTransaction {
   readonly lastOffset: number;
 }
 
-export const NONE_ABORTED: readonly AbortedTransaction[] = [];
+export const NO_ABORTED_TRANSACTIONS: readonly AbortedTransaction[] = [];
 
 type Batch = Pick<BatchHeader, 'isControl' | 'isTransactional' | 'producerId' | 'baseOffset'>;
 
 /** A filter for the batches of one read. They may be checked in any order. */
-export class BatchFilter {
+export class ReadBatchFilter {
   readonly #byProducer: Map<number, AbortedTransaction[]> = new Map();
 
   /** `aborted`: as the broker lists them, in the order of their markers; empty for read_uncommitted. */

@@ -123,7 +123,7 @@ export function readProducedBatchHeader(bytes: Uint8Array, at = 0): BatchHeader 
   const magic = int8At(bytes, at + MAGIC_AT);
   if (magic !== MAGIC) throw new BatchError('BAD_MAGIC', `magic is ${magic}, expected ${MAGIC}`);
   const batchLength = int32At(bytes, at + BATCH_LENGTH_AT);
-  if (batchLength < BATCH_OVERHEAD - LOG_OVERHEAD) throw tooSmall(batchLength);
+  if (batchLength < BATCH_OVERHEAD - LOG_OVERHEAD) throw batchTooSmallError(batchLength);
   const attributes = int16At(bytes, at + ATTRIBUTES_AT);
   const compression = compressionOf(attributes & COMPRESSION_MASK);
   if (compression === undefined) {
@@ -173,7 +173,7 @@ export function readProducedBatchHeader(bytes: Uint8Array, at = 0): BatchHeader 
   };
 }
 
-export const tooSmall = (batchLength: number): BatchError =>
+export const batchTooSmallError = (batchLength: number): BatchError =>
   new BatchError(
     'TOO_SMALL',
     `the length field is ${batchLength}, the minimum is ${BATCH_OVERHEAD - LOG_OVERHEAD}`,
@@ -188,7 +188,7 @@ export const isHeaderTimestamp = (value: number): boolean =>
 export const baseOffsetAt = (bytes: Uint8Array, at = 0): Offset => int64At(bytes, at) as Offset;
 
 /** Size of the whole batch. Needs only its first 12 bytes. */
-export const sizeInBytesAt = (bytes: Uint8Array, at = 0): number =>
+export const batchSizeAt = (bytes: Uint8Array, at = 0): number =>
   int32At(bytes, at + BATCH_LENGTH_AT) + LOG_OVERHEAD;
 
 export const leaderEpochAt = (bytes: Uint8Array, at = 0): LeaderEpoch =>
@@ -205,7 +205,7 @@ export const recordCountAt = (bytes: Uint8Array, at = 0): number =>
   int32At(bytes, at + RECORD_COUNT_AT);
 
 /** Sets base offset and leader epoch in place. The CRC stays valid, because it covers neither. */
-export function patchBatch(
+export function patchBaseOffsetAndEpoch(
   bytes: Uint8Array,
   at: number,
   fields: { readonly baseOffset: Offset; readonly leaderEpoch: LeaderEpoch },
@@ -223,7 +223,7 @@ export function patchMaxTimestamp(
 ): void {
   setInt16(bytes, at + ATTRIBUTES_AT, int16At(bytes, at + ATTRIBUTES_AT) & ~LOG_APPEND_TIME_BIT);
   setInt64(bytes, at + MAX_TIMESTAMP_AT, timestampMs);
-  writeCrc(bytes, at, sizeInBytesAt(bytes, at), crc32c);
+  writeCrc(bytes, at, batchSizeAt(bytes, at), crc32c);
 }
 
 /**
@@ -238,11 +238,11 @@ export function patchLogAppendTime(
   const attributes = int16At(bytes, at + ATTRIBUTES_AT) | LOG_APPEND_TIME_BIT;
   setInt16(bytes, at + ATTRIBUTES_AT, attributes);
   setInt64(bytes, at + MAX_TIMESTAMP_AT, timestampMs);
-  writeCrc(bytes, at, sizeInBytesAt(bytes, at), crc32c);
+  writeCrc(bytes, at, batchSizeAt(bytes, at), crc32c);
 }
 
 /** Overwrites a batch's producer id, epoch and sequence, and updates its CRC, to resend it after an epoch bump. */
-export function patchProducer(
+export function patchBatchProducer(
   bytes: Uint8Array,
   at: number,
   fields: {
@@ -255,7 +255,7 @@ export function patchProducer(
   setInt64(bytes, at + PRODUCER_ID_AT, fields.producerId);
   setInt16(bytes, at + PRODUCER_EPOCH_AT, fields.producerEpoch);
   setInt32(bytes, at + BASE_SEQUENCE_AT, fields.baseSequence);
-  writeCrc(bytes, at, sizeInBytesAt(bytes, at), crc32c);
+  writeCrc(bytes, at, batchSizeAt(bytes, at), crc32c);
 }
 
 /** Computes and writes the CRC of the batch of `size` bytes at `at`. */

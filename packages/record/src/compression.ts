@@ -120,19 +120,21 @@ export async function snappyDecompress(
   let size = 0;
   for (const block of isFramed ? xerialBlocks(bytes, onProblem) : [bytes])
     size += snappyLength(block);
-  if (size > maxBytes) throw tooLarge('snappy', maxBytes);
-  if (size > SNAPPY_RATIO_MAX * bytes.length) throw malformed('snappy', `invalid length ${size}`);
+  if (size > maxBytes) throw decompressedTooLargeError('snappy', maxBytes);
+  if (size > SNAPPY_RATIO_MAX * bytes.length)
+    throw malformedCompressionError('snappy', `invalid length ${size}`);
   if (!isFramed) return snappy.decompress(bytes);
   const whole = new Uint8Array(size);
   let at = 0;
   for (const block of xerialBlocks(bytes)) {
     const plain = await snappy.decompress(block);
     if (plain.length > size - at)
-      throw malformed('snappy', 'a block is longer than its length field says');
+      throw malformedCompressionError('snappy', 'a block is longer than its length field says');
     whole.set(plain, at);
     at += plain.length;
   }
-  if (at !== size) throw malformed('snappy', 'a block is shorter than its length field says');
+  if (at !== size)
+    throw malformedCompressionError('snappy', 'a block is shorter than its length field says');
   return whole;
 }
 
@@ -157,7 +159,7 @@ function* xerialBlocks(
       continue;
     }
     if (length < 0 || length > bytes.length - at - 4) {
-      throw malformed('snappy', `invalid block length ${length} at position ${at}`);
+      throw malformedCompressionError('snappy', `invalid block length ${length} at position ${at}`);
     }
     yield bytes.subarray(at + 4, at + 4 + length);
     at += 4 + length;
@@ -172,11 +174,15 @@ export function snappyLength(block: Uint8Array): number {
     length += (byte & 0x7f) * 128 ** index;
     if (byte < 0x80) return length;
   }
-  throw malformed('snappy', 'a block has no valid length field');
+  throw malformedCompressionError('snappy', 'a block has no valid length field');
 }
 
-export const tooLarge = (type: CompressionType, maxBytes: number): BatchError =>
+export const decompressedTooLargeError = (type: CompressionType, maxBytes: number): BatchError =>
   new BatchError('TOO_LARGE', `decompressed ${type} records exceed ${maxBytes} bytes`);
 
-export const malformed = (type: CompressionType, what: string, cause?: unknown): BatchError =>
+export const malformedCompressionError = (
+  type: CompressionType,
+  what: string,
+  cause?: unknown,
+): BatchError =>
   new BatchError('BAD_COMPRESSED_DATA', `cannot decompress ${type} records: ${what}`, { cause });

@@ -15,7 +15,7 @@ import { RecordCursor } from './records.ts';
 const TOKEN =
   /^r1:([\w.-]{1,249}):([\w-]{22}):(\d{1,9}):(\d{1,16}):(-1|\d{1,10}):([\da-f]{8}):([\da-f]{8}):[\da-f]{8}$/;
 
-export const INVALID_TOKEN =
+export const INVALID_RECEIPT_TOKEN_MESSAGE =
   'this is not a receipt token, or it was changed: copy the whole token, which starts with "r1:"';
 
 /** The content of a receipt token: where a record was written, and the checksums to verify it with. */

@@ -240,7 +240,7 @@ export class RecordCursor implements RecordView {
 }
 
 /** Whether the current records have equal keys, values and headers. Times and offsets may differ. */
-export function hasSameContent(one: RecordCursor, other: RecordCursor): boolean {
+export function haveSameRecordContent(one: RecordCursor, other: RecordCursor): boolean {
   const a = new ByteReader(one.bytes, one.offsetDeltaAt, one.end);
   const b = new ByteReader(other.bytes, other.offsetDeltaAt, other.end);
   const haveSameFields = (count: number): boolean => {

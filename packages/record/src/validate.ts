@@ -27,8 +27,8 @@ import {
   patchMaxTimestamp,
   readBatchHeader,
   readProducedBatchHeader,
-  sizeInBytesAt,
-  tooSmall,
+  batchSizeAt,
+  batchTooSmallError,
 } from './batch-header.ts';
 import type { BatchHeader } from './batch-header.ts';
 import { DELIVER_AT_NAME, whyBadDeliverAt } from './deliver-at.ts';
@@ -53,7 +53,7 @@ export interface BatchLimits {
   readonly logAppendTimeMs?: number | undefined;
 }
 
-export interface CheckedHeader extends BatchHeader {
+export interface ValidatedBatchHeader extends BatchHeader {
   /** If set, the records must be re-encoded with this base timestamp before the batch can be stored. */
   readonly newBaseTimestamp?: number;
 }
@@ -75,9 +75,9 @@ export function validateBatch(
   end: number,
   crc32c: Crc32c,
   limits: BatchLimits,
-): CheckedHeader {
+): ValidatedBatchHeader {
   checkFrame(bytes, at, end, limits.maxBytes);
-  const size = sizeInBytesAt(bytes, at);
+  const size = batchSizeAt(bytes, at);
   if (!verifyCrc(bytes, at, size, crc32c)) {
     throw new BatchError(
       'BAD_CRC',
@@ -106,8 +106,8 @@ function checkFrame(bytes: Uint8Array, at: number, end: number, maxBytes: number
     if (magic !== MAGIC) throw new BatchError('BAD_MAGIC', `magic is ${magic}, expected ${MAGIC}`);
   }
   if (available >= LOG_OVERHEAD) {
-    const size = sizeInBytesAt(bytes, at);
-    if (size < BATCH_OVERHEAD) throw tooSmall(size - LOG_OVERHEAD);
+    const size = batchSizeAt(bytes, at);
+    if (size < BATCH_OVERHEAD) throw batchTooSmallError(size - LOG_OVERHEAD);
     if (size > maxBytes) {
       throw new BatchError('TOO_LARGE', `the batch has ${size} bytes, the limit is ${maxBytes}`);
     }
@@ -221,7 +221,7 @@ export class DecompressedRecordsCheck {
   }
 
   /** Sets the batch header's timestamps to match its records, in place. Call it once all records are checked. */
-  correctHeader(batch: Uint8Array, crc32c: Crc32c): CheckedHeader {
+  correctHeader(batch: Uint8Array, crc32c: Crc32c): ValidatedBatchHeader {
     return correctHeader(batch, 0, this.#header, this.#limits, this.#found, crc32c);
   }
 }
@@ -330,7 +330,7 @@ function correctHeader(
   { logAppendTimeMs }: BatchLimits,
   { latestMs, hasHugeDelta }: Findings,
   crc32c: Crc32c,
-): CheckedHeader {
+): ValidatedBatchHeader {
   const hasValidBase = isHeaderTimestamp(header.baseTimestamp);
   const isStorable = hasValidBase && !hasHugeDelta && latestMs <= TIMESTAMP_MAX_MS;
   if (!isStorable && logAppendTimeMs !== undefined) {
@@ -447,8 +447,8 @@ export function* batchesOf(
       yield { at, sizeInBytes: end - at, complete: false };
       return;
     }
-    const sizeInBytes = sizeInBytesAt(bytes, at);
-    if (sizeInBytes < BATCH_OVERHEAD) throw tooSmall(sizeInBytes - LOG_OVERHEAD);
+    const sizeInBytes = batchSizeAt(bytes, at);
+    if (sizeInBytes < BATCH_OVERHEAD) throw batchTooSmallError(sizeInBytes - LOG_OVERHEAD);
     const complete = sizeInBytes <= end - at;
     yield { at, sizeInBytes, complete };
     if (!complete) return;

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { leaderEpoch, offset, producerEpoch, producerId } from '@relevo/base/ids';
 import { BatchBuilder } from '@relevo/record/batch-builder';
-import type { FieldInput } from '@relevo/record/batch-builder';
+import type { RecordFieldInput } from '@relevo/record/batch-builder';
 import {
   BATCH_OVERHEAD,
   NO_TIMESTAMP,
@@ -12,13 +12,13 @@ import {
   leaderEpochAt,
   maxTimestampAt,
   nextOffsetAt,
-  patchBatch,
+  patchBaseOffsetAndEpoch,
   patchLogAppendTime,
-  patchProducer,
+  patchBatchProducer,
   readBatchHeader,
   recordCountAt,
   sequenceAfter,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
@@ -26,7 +26,7 @@ import { PERMISSIVE_BATCH_LIMITS, validateBatch, verifyCrc } from '@relevo/recor
 import type { BatchLimits } from '@relevo/record/validate';
 import { anyRecords, batchOf, record } from './batches.ts';
 
-const asBytes = (field: FieldInput): Uint8Array | null =>
+const asBytes = (field: RecordFieldInput): Uint8Array | null =>
   typeof field === 'string' ? utf8Encode(field) : field;
 const WHOLE: BatchLimits = { maxBytes: 10_000_000, records: 'whole' };
 
@@ -130,7 +130,10 @@ describe('changes in place', () => {
         (records, epoch, base) => {
           const batch = batchOf(records);
           const before = readBatchHeader(batch);
-          patchBatch(batch, 0, { baseOffset: offset(base), leaderEpoch: leaderEpoch(epoch) });
+          patchBaseOffsetAndEpoch(batch, 0, {
+            baseOffset: offset(base),
+            leaderEpoch: leaderEpoch(epoch),
+          });
           const after = validateBatch(batch, 0, batch.length, crc32c, WHOLE);
           expect(after).toEqual({
             ...before,
@@ -159,7 +162,7 @@ describe('changes in place', () => {
       baseSequence: 40,
     });
     const fields = { producerId: producerId(1), producerEpoch: producerEpoch(1), baseSequence: 0 };
-    patchProducer(batch, 0, fields, crc32c);
+    patchBatchProducer(batch, 0, fields, crc32c);
     const header = validateBatch(batch, 0, batch.length, crc32c, WHOLE);
     expect(header).toMatchObject({ ...fields, lastSequence: 1 });
   });
@@ -177,7 +180,7 @@ test('single-field readers agree with readBatchHeader', () => {
   expect(nextOffsetAt(shifted, 3)).toBe(header.nextOffset);
   expect(leaderEpochAt(shifted, 3)).toBe(77);
   expect(maxTimestampAt(shifted, 3)).toBe(1_800_000_000_000);
-  expect(sizeInBytesAt(shifted, 3)).toBe(batch.length);
+  expect(batchSizeAt(shifted, 3)).toBe(batch.length);
   expect(recordCountAt(shifted, 3)).toBe(2);
   expect(verifyCrc(shifted, 3, batch.length, crc32c)).toBe(true);
   expect(validateBatch(shifted, 3, shifted.length, crc32c, PERMISSIVE_BATCH_LIMITS)).toEqual(

@@ -2,22 +2,29 @@
 import fc from 'fast-check';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
-import type { BatchOptions, FieldInput, HeaderInput } from '@relevo/record/batch-builder';
+import type {
+  BatchBuilderOptions,
+  RecordFieldInput,
+  HeaderInput,
+} from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 
 export interface InputRecord {
-  readonly key: FieldInput;
-  readonly value: FieldInput;
+  readonly key: RecordFieldInput;
+  readonly value: RecordFieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
 }
 
 export const record = (
-  value: FieldInput,
+  value: RecordFieldInput,
   more: Partial<Omit<InputRecord, 'value'>> = {},
 ): InputRecord => ({ key: null, headers: [], timestamp: 1_700_000_000_000, ...more, value });
 
-export function batchOf(records: readonly InputRecord[], options: BatchOptions = {}): Uint8Array {
+export function batchOf(
+  records: readonly InputRecord[],
+  options: BatchBuilderOptions = {},
+): Uint8Array {
   const builder = new BatchBuilder();
   for (const { key, value, headers, timestamp } of records) {
     builder.append(key, value, headers, timestamp);

@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
   DECOMPRESSED_BYTES_MAX,
   DecompressionReservation,
-  tooLarge,
+  decompressedTooLargeError,
 } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
@@ -14,7 +14,7 @@ const MIB = 1024 * 1024;
 const codecs: CompressionCodecs = {
   compress: async (_type, bytes) => bytes,
   async decompress(type, bytes, maxBytes) {
-    if ((bytes[0] ?? 0) * MIB > maxBytes) throw tooLarge(type, maxBytes);
+    if ((bytes[0] ?? 0) * MIB > maxBytes) throw decompressedTooLargeError(type, maxBytes);
     return bytes;
   },
 };

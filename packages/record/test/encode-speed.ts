@@ -4,7 +4,7 @@
  *     node --import tsx --conditions=@relevo/source packages/record/test/encode-speed.ts
  */
 import { BatchBuilder } from '@relevo/record/batch-builder';
-import type { FieldInput } from '@relevo/record/batch-builder';
+import type { RecordFieldInput } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import { validateBatch } from '@relevo/record/validate';
@@ -30,7 +30,10 @@ function measure(name: string, round: () => { records: number; bytes: number }):
   console.log(line);
 }
 
-function encode(key: FieldInput, value: FieldInput): { records: number; bytes: number } {
+function encode(
+  key: RecordFieldInput,
+  value: RecordFieldInput,
+): { records: number; bytes: number } {
   const builder = new BatchBuilder(BATCH_BYTES + 64);
   let bytes = 0;
   for (let index = 0; index < RECORDS; index++) {

@@ -14,23 +14,23 @@ import { messageOf } from '@relevo/base/errors';
 import type { Crc32c, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
-  RECORDS_PER_STEP,
+  COMPACTION_RECORDS_PER_STEP,
   withBaseTimestamp,
-  withRecords,
+  batchWithSurvivingRecords,
 } from '@relevo/log/compaction/compacted-batch';
-import type { OpenedBatch } from '@relevo/log/compaction/compacted-batch';
+import type { DecompressedBatch } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
 import { BASE_TIMESTAMP_AT, BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import {
   DECOMPRESSED_BYTES_MAX,
   DecompressionReservation,
-  tooLarge,
+  decompressedTooLargeError,
 } from '@relevo/record/compression';
 import type { CompressionCodecs, CompressedStreamProblem } from '@relevo/record/compression';
 import { setInt64 } from '@relevo/record/ints';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { DecompressedRecordsCheck } from '@relevo/record/validate';
-import type { BatchLimits, CheckedHeader } from '@relevo/record/validate';
+import type { BatchLimits, ValidatedBatchHeader } from '@relevo/record/validate';
 import type { AppendOptions, PreAppendCheck } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
@@ -42,7 +42,7 @@ const LINKED_BLOCKS =
 
 export interface CheckedBatch {
   readonly bytes: Uint8Array;
-  readonly header: CheckedHeader;
+  readonly header: ValidatedBatchHeader;
   readonly limits: BatchLimits;
   /** When the batch's produce request times out, in ms of the monotonic clock. */
   readonly deadlineMs: number;
@@ -56,7 +56,7 @@ export interface CheckedBatch {
  * rewritten before its append.
  */
 export const needsDecompressionOrRewrite = (
-  { compression, newBaseTimestamp }: CheckedHeader,
+  { compression, newBaseTimestamp }: ValidatedBatchHeader,
   { check }: CheckedBatch['options'],
 ): boolean => compression !== 'none' || newBaseTimestamp !== undefined || check !== undefined;
 
@@ -190,24 +190,28 @@ export class DecompressionQueues<Batch extends CheckedBatch> {
    * Encodes a batch again with the same records and timestamps, in a form that every reader
    * understands.
    */
-  async #reencode(batch: OpenedBatch, baseTimestamp: number): Promise<Uint8Array> {
+  async #reencode(batch: DecompressedBatch, baseTimestamp: number): Promise<Uint8Array> {
     const { codecs, crc32c } = this.#deps;
     const { compression, recordCount: count, maxTimestamp } = batch.header;
     const work = withBaseTimestamp(batch, [0, Infinity], baseTimestamp);
     let next = work.next();
-    for (let done = RECORDS_PER_STEP; next.done !== true; done += RECORDS_PER_STEP) {
+    for (
+      let done = COMPACTION_RECORDS_PER_STEP;
+      next.done !== true;
+      done += COMPACTION_RECORDS_PER_STEP
+    ) {
       if (done % RECORDS_PER_TURN === 0) await this.#pause();
       next = work.next();
     }
     const records = next.value.subarray(BATCH_OVERHEAD);
     if (records.length > DECOMPRESSED_BYTES_MAX)
-      throw tooLarge(compression, DECOMPRESSED_BYTES_MAX);
+      throw decompressedTooLargeError(compression, DECOMPRESSED_BYTES_MAX);
     const compressed =
       compression === 'none' ? undefined : await codecs.compress(compression, records);
     const head = Uint8Array.from(batch.bytes.subarray(0, BATCH_OVERHEAD));
     setInt64(head, BASE_TIMESTAMP_AT, baseTimestamp);
     const left = { batch: next.value, count, maxTimestamp, deleteHorizonMs: undefined };
-    return withRecords(head, { kind: 'some', ...left }, crc32c, compressed);
+    return batchWithSurvivingRecords(head, { kind: 'some', ...left }, crc32c, compressed);
   }
 
   #pause(): Promise<void> {

@@ -12,7 +12,7 @@
  * new epoch, and the other clients report a failure. A repeat appends nothing, so later batches need
  * not wait for its check.
  */
-import { PendingLoad } from '@relevo/archive/loading';
+import { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import { bytesEqual } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
@@ -20,11 +20,11 @@ import type { Offset } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
-import type { Duplicate } from '@relevo/log/segment/log-types';
+import type { DuplicateBatchResult } from '@relevo/log/segment/log-types';
 import { CRC_AT, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { hasSameContent, openRecordCursor } from '@relevo/record/records';
+import { haveSameRecordContent, openRecordCursor } from '@relevo/record/records';
 import type { RemoteReads } from './archive/remote-reads.ts';
 import type { AppendOutcome, AppendRefusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
@@ -62,7 +62,7 @@ export class DuplicateBatchChecks {
     done: Done,
     partition: Partition,
     repeat: Uint8Array,
-    original: Duplicate,
+    original: DuplicateBatchResult,
   ): Done {
     const { name, log } = partition;
     const { producerId, baseSequence, isTransactional } = readBatchHeader(repeat);
@@ -84,10 +84,14 @@ export class DuplicateBatchChecks {
   }
 
   /** Whether a retried batch differs from the stored original, which may have to come from the object store. */
-  async #differs(partition: Partition, repeat: Uint8Array, original: Duplicate): Promise<boolean> {
+  async #differs(
+    partition: Partition,
+    repeat: Uint8Array,
+    original: DuplicateBatchResult,
+  ): Promise<boolean> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const result = await this.#reads.run(() => this.#compare(partition, repeat, original));
-      if (!(result instanceof PendingLoad)) return result;
+      if (!(result instanceof PendingObjectStoreLoad)) return result;
       await Promise.race([result.ready, sleep(this.#deps.timers, STORE_WAIT_MS)]);
     }
     throw new Error('the object store is slow');
@@ -97,13 +101,13 @@ export class DuplicateBatchChecks {
   async #compare(
     partition: Partition,
     repeat: Uint8Array,
-    original: Duplicate,
-  ): Promise<boolean | PendingLoad> {
+    original: DuplicateBatchResult,
+  ): Promise<boolean | PendingObjectStoreLoad> {
     const { baseOffset, nextOffset } = original;
     const { producerId } = readBatchHeader(repeat);
     if (nextOffset <= partition.logStartOffset) return false;
     const stored = await this.#batchAt(partition, (nextOffset - 1) as Offset);
-    if (stored instanceof PendingLoad) return stored;
+    if (stored instanceof PendingObjectStoreLoad) return stored;
     if (stored.length === 0) return false;
     const header = readBatchHeader(stored);
     if (header.baseOffset !== baseOffset || header.producerId !== producerId) return false;
@@ -113,11 +117,14 @@ export class DuplicateBatchChecks {
     return this.#comparisons.run(() => this.#recordsDiffer(stored, repeat));
   }
 
-  #batchAt(partition: Partition, offset: Offset): Uint8Array | Promise<Uint8Array> | PendingLoad {
+  #batchAt(
+    partition: Partition,
+    offset: Offset,
+  ): Uint8Array | Promise<Uint8Array> | PendingObjectStoreLoad {
     if (offset >= partition.localLogStartOffset)
       return partition.log.read(offset, 1, (offset + 1) as Offset, true);
     const block = this.#deps.remote.blockAt(partition, offset);
-    if (block instanceof PendingLoad) return block;
+    if (block instanceof PendingObjectStoreLoad) return block;
     return new Uint8Array(sliceBatches(block.batches, offset, { maxBytes: 0 }));
   }
 
@@ -131,7 +138,7 @@ export class DuplicateBatchChecks {
     for (let at = 0; hasMore && sent.next(); at++) {
       if (at > 0 && at % RECORDS_PER_TURN === 0) await sleep(timers, 0);
       if (kept.offset !== baseOffset + at) continue;
-      if (!hasSameContent(kept, sent)) return true;
+      if (!haveSameRecordContent(kept, sent)) return true;
       hasMore = kept.next();
     }
     return false;

@@ -7,7 +7,7 @@
  */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
-import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { nextOffsetAt, recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
 
 /**
  * The most reads that one fetch spends on skipping the empty batches of a partition. The consumer's
@@ -24,7 +24,7 @@ export interface EmptyBatchPolicy {
   readonly onSkipped: () => void;
 }
 
-export interface FurtherReads {
+export interface ReadsPastEmptyBatches {
   readonly skipsEmpty: EmptyBatchPolicy;
   /** The offset at which reading stops (exclusive). */
   readonly end: Offset;
@@ -35,7 +35,11 @@ export interface FurtherReads {
  * Removes the batches without records, and reads further if no others are left. `batches` must be
  * whole batches, as `further.read` returns them.
  */
-export function skipEmptyBatches(batches: Batches, further: FurtherReads, reads = 1): Batches {
+export function skipEmptyBatches(
+  batches: Batches,
+  further: ReadsPastEmptyBatches,
+  reads = 1,
+): Batches {
   if (batches === undefined) return undefined;
   if (batches instanceof Promise) {
     return batches.then((bytes) => skipEmptyBatches(bytes, further, reads));
@@ -43,10 +47,10 @@ export function skipEmptyBatches(batches: Batches, further: FurtherReads, reads 
   const runs: Uint8Array[] = [];
   /** The byte positions of the start and end of the last empty batch found so far. */
   let [emptyAt, runAt] = [0, 0];
-  for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {
+  for (let at = 0; at < batches.length; at += batchSizeAt(batches, at)) {
     if (recordCountAt(batches, at) > 0) continue;
     if (at > runAt) runs.push(batches.subarray(runAt, at));
-    [emptyAt, runAt] = [at, at + sizeInBytesAt(batches, at)];
+    [emptyAt, runAt] = [at, at + batchSizeAt(batches, at)];
   }
   if (runAt === 0) return batches;
   further.skipsEmpty.onSkipped();

@@ -41,7 +41,7 @@ export class ExpiredProducerRetries {
 
   /**
    * Whether a producer whose state has expired from the log may now continue with this batch
-   * (`resumed` in `decideBatch`). If not, the batch is noted as refused.
+   * (`resumed` in `classifyProducerBatch`). If not, the batch is noted as refused.
    */
   mayResume(
     partition: string,

@@ -35,7 +35,7 @@ export interface ExtendedLeasesDeps extends EpochCallsDeps, LocalHealthDeps {
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
 
-export class ExtendedLeases {
+export class ExtendedBrokerLeases {
   readonly #sessionTimeoutMs: number;
   readonly #deps: ExtendedLeasesDeps;
   readonly #epochConfirmers = new Map<BrokerId, LeaderEpochConfirmer>();

@@ -24,7 +24,7 @@ import type { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import type { FollowerRole, Partition } from './partition.ts';
 import type { ReadOptions } from './partition-io.ts';
 import type { PartitionTable } from './partition-table.ts';
-import type { BackgroundWork } from './idle-replica-suspender.ts';
+import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { PartitionWatchers } from './partition-watchers.ts';
 
 /**
@@ -81,7 +81,7 @@ class FollowerState {
   readonly uncommitted = new ProducePurgatory<number>();
 }
 
-export class FollowerReads implements BackgroundWork {
+export class FollowerReads implements ReplicaBackgroundWork {
   readonly #deps: FollowerReadsDeps;
   readonly #states = new WeakMap<FollowerRole, FollowerState>();
   readonly #changed = new Set<Partition>();

@@ -12,8 +12,8 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { LogError, isShortage } from '@relevo/log/files/log-error';
-import { JournalRound } from '@relevo/log/journal/journal-round';
+import { LogError, isSpaceOrDescriptorShortage } from '@relevo/log/files/log-error';
+import { JournalSyncRound } from '@relevo/log/journal/journal-round';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { FollowerReplica } from '@relevo/replication/follower-replica';
@@ -93,7 +93,7 @@ export class FsyncScheduler {
   }
 
   async #runRound(): Promise<void> {
-    const round = new JournalRound();
+    const round = new JournalSyncRound();
     const members: Sync[] = [];
     for (const sync of this.#nextRound.splice(0)) {
       if (sync.log.joinRound(round)) members.push(sync);
@@ -135,7 +135,8 @@ export class FsyncScheduler {
     // The partition may have got a new log meanwhile, whose request for a sync was ignored.
     if (!partition.isOpen || partition.log !== log) return this.request(partition);
     if (log.state === 'closed') return;
-    if (error instanceof LogError && isShortage(error)) partition.syncRefused(error);
+    if (error instanceof LogError && isSpaceOrDescriptorShortage(error))
+      partition.syncRefused(error);
     else partition.fail(messageOf(error));
   }
 }

@@ -1,14 +1,14 @@
 /** What a leader does when its disk, or those of its followers, have no room for more appends. */
 import type { BrokerId } from '@relevo/base/ids';
-import { HOW_TO_FREE_SPACE, lacksRoom } from '@relevo/log/files/free-space';
-import type { Fullness } from '@relevo/log/files/free-space';
+import { HOW_TO_FREE_SPACE, lacksDiskSpace } from '@relevo/log/files/free-space';
+import type { DiskFullness } from '@relevo/log/files/free-space';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
 export interface DiskShortageDeps {
   readonly localId: BrokerId;
   /** Returns whether a broker's disk is full. For other brokers, that is their last report to this leader. */
-  readonly fullnessOf: (broker: BrokerId) => Fullness | undefined;
+  readonly fullnessOf: (broker: BrokerId) => DiskFullness | undefined;
 }
 
 /**
@@ -26,7 +26,9 @@ export function updateDiskShortage(
   // The leader's disk counts as full only once an append has failed. If it resigned earlier, it
   // could stay in the ISR as a follower, be elected again, and resign over and over.
   if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
-  const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
+  const full = replica.replicas.filter((id) =>
+    lacksDiskSpace(fullnessOf(id), log.config.usesReserve),
+  );
   role.hasFullDisk &&= full.includes(localId);
   const haveRoom = replica.satisfiesMinIsr(replica.isr.filter((id) => !full.includes(id)));
   // Uncommitted records count as stuck writes too. The ISR size is not enough to go by, because a

@@ -24,7 +24,7 @@ const CLOCK_JUMP_MS = 1000;
 const ATTEMPTS_PER_REVIEW = 2000;
 
 /** A periodic job, such as retention or compaction, that skips idle replicas until it has work for them. */
-export interface BackgroundWork {
+export interface ReplicaBackgroundWork {
   /**
    * The time until this background job has work for the replica, if it stays idle; 0 or less means
    * now. When in doubt, return less: that only wakes the replica early, while more delays the work.
@@ -41,7 +41,7 @@ interface IdleReplicaSuspenderDeps {
 export class IdleReplicaSuspender {
   readonly #deps: IdleReplicaSuspenderDeps;
   readonly #quietMs: number;
-  readonly #work: readonly BackgroundWork[];
+  readonly #work: readonly ReplicaBackgroundWork[];
   readonly #deadlines = new DeadlineQueue<Partition>();
   #image: ClusterImage = EMPTY_IMAGE;
   /** The wall clock minus the monotonic clock, when all deadlines were last computed. */
@@ -49,7 +49,11 @@ export class IdleReplicaSuspender {
   /** How far the expiry time was behind the wall clock at the last review. */
   #expiryLagMs = 0;
 
-  constructor(deps: IdleReplicaSuspenderDeps, quietMs: number, work: readonly BackgroundWork[]) {
+  constructor(
+    deps: IdleReplicaSuspenderDeps,
+    quietMs: number,
+    work: readonly ReplicaBackgroundWork[],
+  ) {
     this.#deps = deps;
     this.#quietMs = quietMs;
     this.#work = work;
@@ -129,7 +133,7 @@ export class IdleReplicaSuspender {
 }
 
 /** Returns the time until the job is due. It is 0 for an unreadable log, so that the job reports the error. */
-function dueInMsOf(work: BackgroundWork, partition: Partition): number {
+function dueInMsOf(work: ReplicaBackgroundWork, partition: Partition): number {
   try {
     return work.dueInMs(partition);
   } catch (error) {

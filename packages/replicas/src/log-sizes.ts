@@ -14,7 +14,7 @@ export interface RetainedForGroups {
   readonly group: string;
 }
 
-export const NOTHING_RETAINED: RetainedForGroups = { bytes: 0, group: '' };
+export const NOTHING_RETAINED_FOR_GROUPS: RetainedForGroups = { bytes: 0, group: '' };
 
 export interface LogSize {
   readonly partition: number;
@@ -49,7 +49,7 @@ export interface TopicLogSizes {
 export function logSizes(
   table: PartitionTable,
   names: ReadonlySet<string>,
-  keptOf: (partition: Partition) => RetainedForGroups = () => NOTHING_RETAINED,
+  keptOf: (partition: Partition) => RetainedForGroups = () => NOTHING_RETAINED_FOR_GROUPS,
 ): readonly TopicLogSizes[] {
   const byTopic = new Map<string, LogSize[]>();
   for (const partition of table.values()) {
@@ -87,7 +87,7 @@ export function logSizes(
  * Estimates the size of the local log from `offset` on. Within a segment, records count as equally
  * large.
  */
-export function estimateBytesFrom({ log }: Partition, offset: number): number {
+export function estimateLogBytesFromOffset({ log }: Partition, offset: number): number {
   let bytes = 0;
   for (const { baseOffset, nextOffset, sizeBytes } of log.segments) {
     if (nextOffset <= Math.max(offset, baseOffset)) continue;

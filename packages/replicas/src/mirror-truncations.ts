@@ -9,7 +9,7 @@ import { DiskError, RpcError, route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import { GroupCommit } from '@relevo/log/files/group-commit';
+import { FsyncGroupCommit } from '@relevo/log/files/group-commit';
 import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { PartitionTable } from './partition-table.ts';
@@ -25,7 +25,7 @@ export class MirrorTruncations {
   readonly #deps: MirrorTruncationsDeps;
   readonly #running = new Set<Partition>();
   /** Checkpoints the high watermarks and log start offsets after truncations, in one write for many replicas. */
-  readonly #checkpoint = new GroupCommit(() => {
+  readonly #checkpoint = new FsyncGroupCommit(() => {
     const open = [...this.#running].filter(({ isOpen }) => isOpen);
     return this.#deps.directory.checkpoint(
       new Map(open.map((one) => [one.name, one.highWatermark])),

@@ -5,8 +5,8 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
 import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
-import { checkAllowed, decideAction } from '@relevo/controller/topics/topic-state';
-import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { checkTopicStateAllows, topicStateVerdict } from '@relevo/controller/topics/topic-state';
+import { nextOffsetAt, recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
@@ -14,13 +14,13 @@ import type { Partition } from './partition.ts';
  * Throws if the topic's state forbids writes. A mirrored topic that has just been made writable
  * also refuses them until the partition's leader has begun a new leader epoch.
  */
-export function checkWritable(
+export function checkTopicStateAllowsWrites(
   image: ClusterImage,
   { topicId, number, name, leader }: Partition,
 ): void {
-  const decision = decideAction(image, topicId, 'write');
+  const decision = topicStateVerdict(image, topicId, 'write');
   if (decision === 'allowed' && !image.mirroredTopics.has(topicId)) return;
-  if (decision !== 'promoting') checkAllowed(image, topicId, 'write', 'write to it');
+  if (decision !== 'promoting') checkTopicStateAllows(image, topicId, 'write', 'write to it');
   const mirroredEpoch = lastRestoreOf(image.storedTopics.get(topicId))?.[number] ?? -1;
   if (decision === 'allowed' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
   throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);
@@ -46,7 +46,7 @@ export function appendMirroredBatches(
       for (
         ;
         bytes < run.length && nextOffsetAt(run, bytes) <= end;
-        bytes += sizeInBytesAt(run, bytes)
+        bytes += batchSizeAt(run, bytes)
       )
         records += recordCountAt(run, bytes);
       partition.traffic.produced(bytes, records);

@@ -15,16 +15,16 @@
 import { defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
+import { describeRackShortage, spansMinInSyncRacks } from '@relevo/base/in-sync';
 import { LEGACY_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { batchLimit, batchTooLarge } from '@relevo/controller/cluster/size-limits';
+import { batchLimit, batchTooLargeMessage } from '@relevo/controller/cluster/size-limits';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { decideAction, topicStateError } from '@relevo/controller/topics/topic-state';
+import { topicStateVerdict, topicStateError } from '@relevo/controller/topics/topic-state';
 import { LogError } from '@relevo/log/files/log-error';
 import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
-import { isRepeated } from '@relevo/log/producers/batch-decision';
+import { isRepeatedProducerBatch } from '@relevo/log/producers/batch-decision';
 import type { AppendResult } from '@relevo/log/segment/log-types';
 import { BatchError } from '@relevo/record/batch-error';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -34,21 +34,21 @@ import { validateBatch } from '@relevo/record/validate';
 import type { RemoteReads } from './archive/remote-reads.ts';
 import { DecompressionQueues, needsDecompressionOrRewrite } from './decompression-queues.ts';
 import type { CheckedBatch } from './decompression-queues.ts';
-import type { ExtendedLeases } from './extended-leases.ts';
+import type { ExtendedBrokerLeases } from './extended-leases.ts';
 import type { LeaderRole, WaitingAppend } from './leader-role.ts';
 import { invalidLeaseError } from './lease.ts';
 import type { BrokerLease } from './lease.ts';
-import { appendMirroredBatches, checkWritable } from './mirrored-logs.ts';
-import { SDK_PRODUCER } from './partition-io.ts';
+import { appendMirroredBatches, checkTopicStateAllowsWrites } from './mirrored-logs.ts';
+import { SDK_PRODUCER_RULES } from './partition-io.ts';
 import type {
   AppendOptions,
   AppendOutcome,
   AppendRefusal,
   PreAppendCheck,
   PartitionAddress,
-  ProducerRules,
+  ProducerProtocolRules,
   TransactionMarker,
-  Verification,
+  TransactionVerificationNeed,
 } from './partition-io.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
@@ -91,7 +91,7 @@ export interface PartitionAppenderDeps {
   readonly prioritize: (topicId: string, partition: number) => void;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
   readonly lease: BrokerLease;
-  readonly extendedLeases: ExtendedLeases;
+  readonly extendedLeases: ExtendedBrokerLeases;
 }
 
 type Done = (outcome: AppendOutcome) => void;
@@ -171,11 +171,15 @@ export class PartitionAppender {
    * Checks whether the producer has an open transaction in the partition. If not, returns a
    * verification guard (KIP-890) for the append that will begin one. See `PartitionIo.verify`.
    */
-  verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification {
+  verify(
+    at: PartitionAddress,
+    producerId: number,
+    producerEpoch: number,
+  ): TransactionVerificationNeed {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#requireLeader(at, IN_TRANSACTION);
-      checkWritable(this.#deps.image(), partition);
+      checkTopicStateAllowsWrites(this.#deps.image(), partition);
       if (partition.log.producers.isInTransaction(producerId, producerEpoch)) {
         checkTransactionMayContinue(partition, producerId, this.#deps.image());
         return 'ongoing';
@@ -216,7 +220,7 @@ export class PartitionAppender {
       guards.markerArrived(marker);
       const deadlineMs = clock.monotonicMs() + timeoutMs;
       const isOpen = log.transactions.open.has(header.producerId);
-      if (!isOpen && decideAction(image(), partition.topicId, 'append') === 'frozen') {
+      if (!isOpen && topicStateVerdict(image(), partition.topicId, 'append') === 'frozen') {
         this.#omitMarker(partition, deadlineMs, done);
         return;
       }
@@ -347,7 +351,7 @@ export class PartitionAppender {
   #writable(at: PartitionAddress, options: AppendOptions, isMarker = false): Partition {
     const partition = this.#requireLeader(at, options, isMarker);
     if (options.origin === 'client') this.#checkNotInternal(partition);
-    checkWritable(this.#deps.image(), partition);
+    checkTopicStateAllowsWrites(this.#deps.image(), partition);
     return partition;
   }
 
@@ -363,7 +367,8 @@ export class PartitionAppender {
     nextStep: 'append' | 'queue',
   ): void {
     const decision = this.#producers.decide(partition, header, options.producerRules);
-    if (!isRepeated(decision)) this.#checkAcceptsNewBatches(partition, options, header);
+    if (!isRepeatedProducerBatch(decision))
+      this.#checkAcceptsNewBatches(partition, options, header);
     if (nextStep === 'queue') return;
     const { leaderEpoch } = roleOf(partition).replica;
     this.#producers.enforce(partition, leaderEpoch, header, decision, options.producerRules);
@@ -413,7 +418,7 @@ export class PartitionAppender {
   #checkSize({ name, log }: Partition, { length }: Uint8Array): number {
     const limit = batchLimit(this.#deps.image().features, log.config.maxMessageBytes);
     if (length <= limit.bytes) return limit.bytes;
-    throw new ApiError('MESSAGE_TOO_LARGE', `${name}: ${batchTooLarge(length, limit)}`);
+    throw new ApiError('MESSAGE_TOO_LARGE', `${name}: ${batchTooLargeMessage(length, limit)}`);
   }
 
   #checkNotInternal({ topicId, topic }: Partition): void {
@@ -431,7 +436,7 @@ export class PartitionAppender {
     done: Done,
   ): void {
     const { acks, origin, guard, maxBytes, baseOffset: wanted } = options;
-    const { producerRules = SDK_PRODUCER } = options;
+    const { producerRules = SDK_PRODUCER_RULES } = options;
     const { log } = partition;
     if (options.isWithdrawn?.() === true) {
       const message = `${partition.name}: the batch must follow an earlier one, which was refused`;
@@ -518,7 +523,7 @@ export class PartitionAppender {
    * for a retried batch that is already in the log, because its producer must learn that it was written.
    */
   #checkAcceptsNewBatches(partition: Partition, options: AppendOptions, header: BatchHeader): void {
-    const { acks, producerRules = SDK_PRODUCER } = options;
+    const { acks, producerRules = SDK_PRODUCER_RULES } = options;
     const { name, topicId } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const image = this.#deps.image();
@@ -535,8 +540,8 @@ export class PartitionAppender {
     if (!isTooFew) throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (shortage !== undefined) throw new ApiError('NOT_ENOUGH_REPLICAS', shortage.message);
     const { isr, minIsr, replicas, racks } = replica;
-    if (racks !== undefined && !spansRacks(isr, racks)) {
-      const why = spansRacks(replicas, racks)
+    if (racks !== undefined && !spansMinInSyncRacks(isr, racks)) {
+      const why = spansMinInSyncRacks(replicas, racks)
         ? `is in sync in ${describeRackShortage(isr, racks)}: try again when more are back`
         : `spans ${describeRackShortage(replicas, racks)}: move a replica to another rack, or lower that setting`;
       throw new ApiError('NOT_ENOUGH_REPLICAS', `${name} ${why}`);
@@ -551,7 +556,7 @@ export class PartitionAppender {
   #refusalFor(
     error: unknown,
     at: PartitionAddress,
-    rules: ProducerRules = SDK_PRODUCER,
+    rules: ProducerProtocolRules = SDK_PRODUCER_RULES,
   ): AppendRefusal | undefined {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const name = partition?.name ?? 'partition';

@@ -1,5 +1,5 @@
 /** The protocol-independent interface through which the rest of the broker writes, reads and watches partitions. */
-import type { PendingLoad } from '@relevo/archive/loading';
+import type { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { TryAllocate } from '@relevo/base/ports';
@@ -103,8 +103,8 @@ export interface Refusal {
 export type Acks = -1 | 0 | 1;
 
 /** How the producers of one protocol behave, and which errors they understand. The protocol's door chooses. */
-export interface ProducerRules {
-  /** Selects the rules by which the log checks sequence numbers; see `decideBatch`. */
+export interface ProducerProtocolRules {
+  /** Selects the rules by which the log checks sequence numbers; see `classifyProducerBatch`. */
   readonly kind: ProducerKind;
   /**
    * Whether the producer keeps counting its sequence numbers after the log has forgotten it,
@@ -126,7 +126,7 @@ export interface ProducerRules {
 }
 
 /** The rules for Relevo's SDK. */
-export const SDK_PRODUCER: ProducerRules = {
+export const SDK_PRODUCER_RULES: ProducerProtocolRules = {
   kind: 'sdk',
   keepsSequence: false,
   mayReuseSequences: false,
@@ -135,7 +135,7 @@ export const SDK_PRODUCER: ProducerRules = {
 };
 
 /** The rules for a broker that produces on behalf of others, and never reuses a sequence number. */
-export const RELAY_PRODUCER: ProducerRules = { ...SDK_PRODUCER, kind: 'relay' };
+export const RELAY_PRODUCER_RULES: ProducerProtocolRules = { ...SDK_PRODUCER_RULES, kind: 'relay' };
 
 export interface AppendOptions {
   /**
@@ -154,8 +154,8 @@ export interface AppendOptions {
    * somebody else has written, and this one is refused too. Default: any offset.
    */
   readonly baseOffset?: Offset;
-  /** How the producer behaves, and which errors it understands. Default: `SDK_PRODUCER`. */
-  readonly producerRules?: ProducerRules | undefined;
+  /** How the producer behaves, and which errors it understands. Default: `SDK_PRODUCER_RULES`. */
+  readonly producerRules?: ProducerProtocolRules | undefined;
   /** A size limit for this batch, to use instead of the topic's `max.message.bytes`. */
   readonly maxBytes?: number | undefined;
   /**
@@ -169,7 +169,7 @@ export interface AppendOptions {
   readonly isWithdrawn?: (() => boolean) | undefined;
 }
 
-export type RecordSource = Pick<
+export type RecordCursorView = Pick<
   RecordCursor,
   'next' | 'key' | 'value' | 'hasHeaders' | 'lastHeader'
 >;
@@ -178,7 +178,7 @@ export type RecordSource = Pick<
  * Validates a batch's records, for example against a schema. Each call of `open` iterates over them
  * from the start. It may resolve to a function that gives the verdict just before the append.
  */
-export type RecordCheck = (open: () => RecordSource) => Promise<PreAppendCheck | undefined>;
+export type RecordCheck = (open: () => RecordCursorView) => Promise<PreAppendCheck | undefined>;
 
 /**
  * Validates a batch right before its append, and returns an error to refuse it. It is not called
@@ -204,7 +204,7 @@ export interface VerificationGuard {
  * Says whether a transaction must be verified with its coordinator before an append (KIP-890).
  * `ongoing` means no: the transaction is already open in this partition.
  */
-export type Verification = 'ongoing' | VerificationGuard | ReadRefusal;
+export type TransactionVerificationNeed = 'ongoing' | VerificationGuard | ReadRefusal;
 
 /** Ends the transaction of a producer in one partition. */
 export interface TransactionMarker {
@@ -308,7 +308,7 @@ export interface ReadSuccess {
   /** The high watermark at the start of the read. */
   readonly highWatermark: Offset;
   readonly lastStableOffset: Offset;
-  /** The aborted transactions that overlap the batches, for a `BatchFilter`. Empty unless `upTo` is `stable`. */
+  /** The aborted transactions that overlap the batches, for a `ReadBatchFilter`. Empty unless `upTo` is `stable`. */
   readonly aborted: readonly AbortedTransaction[];
   readonly logStartOffset: Offset;
   /** The follower from which the client should fetch instead (KIP-392). If set, no batches are returned. */
@@ -316,7 +316,7 @@ export interface ReadSuccess {
   /**
    * Set if the read returned no batches because they are still being loaded from the object store.
    */
-  readonly loading?: PendingLoad;
+  readonly loading?: PendingObjectStoreLoad;
 }
 
 /** The result of a fetch whose client has read records that were since truncated from the log. */
@@ -342,7 +342,7 @@ export interface ReadRefusal extends Refusal {
 export type ReadOutcome = ReadSuccess | DivergingRead | ReadRefusal;
 
 /** The common fields of offset and leader epoch lookups. */
-export interface LogQuery extends PartitionAddress {
+export interface LogLookupBase extends PartitionAddress {
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
 }
@@ -352,7 +352,7 @@ interface Found {
   readonly leaderEpoch: LeaderEpoch;
 }
 
-export interface OffsetQuery extends LogQuery {
+export interface OffsetQuery extends LogLookupBase {
   /**
    * Which offset to find. `earliest`: the log start. `latest`: the high watermark. A number: the
    * first record at or after that time (ms since 1970). `latestTimestamp`: the first record with
@@ -387,9 +387,9 @@ export interface FoundOffset extends Found {
   readonly recordEpoch: LeaderEpoch;
 }
 
-export type OffsetOutcome = FoundOffset | ReadRefusal;
+export type OffsetLookupOutcome = FoundOffset | ReadRefusal;
 
-export interface EpochQuery extends LogQuery {
+export interface LeaderEpochEndQuery extends LogLookupBase {
   readonly epoch: number;
 }
 
@@ -403,7 +403,7 @@ export interface FoundEpochEnd extends Found {
   readonly endOffset: number;
 }
 
-export type EpochOutcome = FoundEpochEnd | ReadRefusal;
+export type LeaderEpochEndOutcome = FoundEpochEnd | ReadRefusal;
 
 /** An idempotent producer, as a partition knows it. */
 export interface KnownProducer {
@@ -440,7 +440,7 @@ export interface RecordsDeleted {
   readonly logStartOffset: number;
 }
 
-export type DeletionOutcome = RecordsDeleted | ReadRefusal;
+export type RecordDeletionOutcome = RecordsDeleted | ReadRefusal;
 
 export interface PartitionWatcher {
   /** This broker now leads the partition, under that epoch. */
@@ -481,7 +481,11 @@ export interface MirroredLogs {
     options: Pick<AppendOptions, 'leaderEpoch' | 'timeoutMs'>,
   ): Promise<AppendOutcome>;
   /** Deletes the mirrored partition's records below `offset`, even if its topic is compacted. */
-  deleteBefore(at: PartitionAddress, offset: number, timeoutMs: number): Promise<DeletionOutcome>;
+  deleteBefore(
+    at: PartitionAddress,
+    offset: number,
+    timeoutMs: number,
+  ): Promise<RecordDeletionOutcome>;
 }
 
 export interface PartitionIo {
@@ -552,7 +556,11 @@ export interface PartitionIo {
    * `transaction.version` 2, a late marker of the producer's previous transaction leaves the guard
    * valid, but `append` fails with CONCURRENT_TRANSACTIONS until that marker is in the log.
    */
-  verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification;
+  verify(
+    at: PartitionAddress,
+    producerId: number,
+    producerEpoch: number,
+  ): TransactionVerificationNeed;
 
   /**
    * Appends a transaction marker, and calls `done` once it is below the high watermark. A repeated
@@ -580,12 +588,12 @@ export interface PartitionIo {
    * Looks up offsets, like Kafka's ListOffsets. Returns one outcome per query, in order. Results
    * are current when the promise resolves.
    */
-  offsetsFor(queries: readonly OffsetQuery[]): Promise<readonly OffsetOutcome[]>;
+  offsetsFor(queries: readonly OffsetQuery[]): Promise<readonly OffsetLookupOutcome[]>;
 
   /**
    * Looks up where leader epochs end (KIP-101). Returns one outcome per query, like `offsetsFor`.
    */
-  epochEnds(queries: readonly EpochQuery[]): Promise<readonly EpochOutcome[]>;
+  epochEnds(queries: readonly LeaderEpochEndQuery[]): Promise<readonly LeaderEpochEndOutcome[]>;
 
   /** Lists the producers that the partition knows, the least recently active first. */
   producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal;
@@ -598,7 +606,7 @@ export interface PartitionIo {
     at: PartitionAddress,
     offset: number,
     timeoutMs: number,
-    done: (outcome: DeletionOutcome) => void,
+    done: (outcome: RecordDeletionOutcome) => void,
   ): void;
 
   /**

@@ -3,7 +3,7 @@ import type { ArchiveObjects } from '@relevo/archive/archive-objects';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import type { ThrottleOf } from '@relevo/controller/moves/copy-limits';
+import type { ReplicationThrottleLookup } from '@relevo/controller/moves/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -45,7 +45,7 @@ export interface PartitionManagerDeps extends Ports, ArchivePointerCommitsDeps {
   /** Whether the disk is too slow for this broker to be unfenced. Default: never. */
   readonly diskHangs?: () => boolean;
   /** Looks up a broker's throttle for reassignments. Default: no broker has a throttle. */
-  readonly throttleOf?: ThrottleOf;
+  readonly throttleOf?: ReplicationThrottleLookup;
 }
 
 export interface PartitionManagerOptions {

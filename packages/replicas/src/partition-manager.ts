@@ -5,7 +5,11 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { LogEnd } from '@relevo/log/directory/clean-shutdown';
@@ -17,14 +21,14 @@ import type { Partition } from './partition.ts';
 import type {
   AppendOptions,
   AppendOutcome,
-  DeletionOutcome,
-  EpochOutcome,
-  EpochQuery,
+  RecordDeletionOutcome,
+  LeaderEpochEndOutcome,
+  LeaderEpochEndQuery,
   FollowerPartitionState,
   KnownProducer,
   LeaderPartitionState,
   MirroredLogs,
-  OffsetOutcome,
+  OffsetLookupOutcome,
   OffsetQuery,
   OpenTransaction,
   PartitionAddress,
@@ -34,7 +38,7 @@ import type {
   ReadOutcome,
   ReadRefusal,
   TransactionMarker,
-  Verification,
+  TransactionVerificationNeed,
 } from './partition-io.ts';
 import { openTransactions } from './known-producers.ts';
 import { logSizes } from './log-sizes.ts';
@@ -177,7 +181,11 @@ export class PartitionManager implements PartitionIo {
     this.#parts.appends.append(at, batch, options, done);
   }
 
-  verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification {
+  verify(
+    at: PartitionAddress,
+    producerId: number,
+    producerEpoch: number,
+  ): TransactionVerificationNeed {
     return this.#parts.appends.verify(at, producerId, producerEpoch);
   }
 
@@ -203,13 +211,13 @@ export class PartitionManager implements PartitionIo {
     return this.#parts.reader.read(at, options);
   }
 
-  offsetsFor(queries: readonly OffsetQuery[]): Promise<readonly OffsetOutcome[]> {
+  offsetsFor(queries: readonly OffsetQuery[]): Promise<readonly OffsetLookupOutcome[]> {
     if (this.recovering !== undefined)
       for (const { topicId, partition } of queries) this.#parts.prioritize(topicId, partition);
     return this.#parts.queries.offsetsFor(queries);
   }
 
-  epochEnds(queries: readonly EpochQuery[]): Promise<readonly EpochOutcome[]> {
+  epochEnds(queries: readonly LeaderEpochEndQuery[]): Promise<readonly LeaderEpochEndOutcome[]> {
     return this.#parts.queries.epochEnds(queries);
   }
 
@@ -221,7 +229,7 @@ export class PartitionManager implements PartitionIo {
     at: PartitionAddress,
     offset: number,
     timeoutMs: number,
-    done: (outcome: DeletionOutcome) => void,
+    done: (outcome: RecordDeletionOutcome) => void,
   ): void {
     this.#parts.deletions.delete(at, offset, timeoutMs, done);
   }
@@ -293,7 +301,11 @@ export class PartitionManager implements PartitionIo {
 
   /** Returns the end offsets to save at shutdown, for the logs known to have lost no records. Call `close` first. */
   cleanEnds(): readonly LogEnd[] {
-    if (levelOf(this.#deps.image().features, METADATA_VERSION) < MOVES_LEVEL) return [];
+    if (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
+      REPLICA_MOVES_FEATURE_LEVEL
+    )
+      return [];
     return [...this.#parts.table.values()]
       .filter(({ isOpen, state }) => isOpen && state.endsCleanly)
       .map(({ topicId, number, endOffset }) => ({ topicId, partition: number, endOffset }));

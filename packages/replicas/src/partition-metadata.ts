@@ -3,9 +3,9 @@ import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
-import { pointerOf } from '@relevo/controller/parts/archive';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { isTiered } from '@relevo/controller/archive/tiering';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
@@ -48,10 +48,10 @@ export class PartitionMetadata {
     return storedPartition(this.#deps.image(), this.topicId, this.number);
   }
   get pointer(): ArchivePointer {
-    return pointerOf(this.#deps.image(), this.topicId, this.number);
+    return archivePointerOf(this.#deps.image(), this.topicId, this.number);
   }
   get isMirrored(): boolean {
-    return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
+    return unpromotedMirrorTopic(this.#deps.image(), this.topicId) !== undefined;
   }
   /** The wall time until which retention is paused after a restore. Infinity while the topic is mirrored. */
   get retentionPausedUntilMs(): number {

@@ -1,5 +1,5 @@
 /** Prometheus metrics of a broker's partitions. */
-import type { Counter, Gauge, Histogram, Measured, Metrics } from '@relevo/base/ports';
+import type { Counter, Gauge, Histogram, MetricMeasurement, Metrics } from '@relevo/base/ports';
 
 /** Histogram buckets for latencies from 0.1 ms to 10 s, each about three times the one before. */
 const LATENCY_BUCKETS: readonly number[] = [
@@ -133,7 +133,7 @@ export class PartitionMetrics {
   measureScrubAge(seconds: () => number): void {
     const help =
       'The longest time since a log was completely scrubbed, or was opened if it never was scrubbed.';
-    const read = (): Measured[] => [{ value: seconds() }];
+    const read = (): MetricMeasurement[] => [{ value: seconds() }];
     this.#metrics.measure('relevo_scrub_oldest_pass_age_seconds', help, read);
   }
 

@@ -11,7 +11,7 @@ import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
-import type { RackRule } from '@relevo/base/in-sync';
+import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves/moves';
@@ -24,16 +24,16 @@ import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { ClientLatency } from '@relevo/replication/client-latency';
-import type { EpochEnd, EpochHistory, ReportedPosition } from '@relevo/replication/divergence';
+import type { EpochEnd, EpochHistory, ReportedLogPosition } from '@relevo/replication/divergence';
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { LeaderReplica } from '@relevo/replication/leader-replica';
 import type { LeaderReplicaOptions, PartitionState } from '@relevo/replication/leader-replica';
 import { ReplicaState } from '@relevo/replication/replica-state';
 import type {
-  FollowerEnd,
+  FollowerLogEnd,
   ReplicaStatusReport,
   PartitionSituation,
-  SubscriptionEffect,
+  FollowerSubscriptionEffect,
 } from '@relevo/replication/replica-state';
 import { LeaderRole } from './leader-role.ts';
 import type { HostedPartition } from './partition-io.ts';
@@ -95,7 +95,7 @@ const ZERO = 0 as Offset;
 
 export class Partition
   extends PartitionMetadata
-  implements HostedPartition, EpochHistory, ReportedPosition
+  implements HostedPartition, EpochHistory, ReportedLogPosition
 {
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
@@ -306,7 +306,7 @@ export class Partition
     this.#deps.events.ineligible(this);
   }
 
-  becomeLeader(state: PartitionState, minIsr: number, racks: RackRule): void {
+  becomeLeader(state: PartitionState, minIsr: number, racks: MinInSyncRacksRule): void {
     this.#leaveRole('NOT_LEADER_OR_FOLLOWER');
     const { log } = this;
     const later = log.epochEntries.find(({ epoch }) => epoch > state.leaderEpoch);
@@ -457,7 +457,10 @@ export class Partition
    * Handles a follower's request to copy from `position` on. If the result is `resign`, this
    * replica has already stopped leading.
    */
-  followerSubscribes(follower: BrokerId, position: FollowerEnd): SubscriptionEffect['kind'] {
+  followerSubscribes(
+    follower: BrokerId,
+    position: FollowerLogEnd,
+  ): FollowerSubscriptionEffect['kind'] {
     const uncleanAllowed = this.replicationContext()?.uncleanAllowed === true;
     const nowMs = this.#deps.clock.monotonicMs();
     const effect = this.state.followerSubscribes(follower, position, uncleanAllowed, nowMs);
@@ -590,7 +593,7 @@ function endOfRecords({
   epochEntries,
   localLogStartOffset,
   logEndOffset,
-}: PartitionLog): ReportedPosition {
+}: PartitionLog): ReportedLogPosition {
   const last = epochEntries.findLast(({ startOffset }) => startOffset < logEndOffset);
   const isEmpty = logEndOffset === localLogStartOffset;
   return {

@@ -1,9 +1,9 @@
 /**
  * Checks a batch's producer id, epoch and sequence number on the leader. It gathers the inputs of
- * `decideBatch`, from the object store if needed, and then accepts the batch or throws. Errors that
+ * `classifyProducerBatch`, from the object store if needed, and then accepts the batch or throws. Errors that
  * follow from the log alone, such as a sequence gap, are thrown by the log at the append.
  */
-import { PendingLoad } from '@relevo/archive/loading';
+import { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
@@ -16,12 +16,12 @@ import {
   producerIdCounterOf,
 } from '@relevo/controller/cluster/producer-id-commands';
 import { LogError } from '@relevo/log/files/log-error';
-import { decideBatch } from '@relevo/log/producers/batch-decision';
-import type { BatchDecision } from '@relevo/log/producers/batch-decision';
+import { classifyProducerBatch } from '@relevo/log/producers/batch-decision';
+import type { BatchSequenceDecision } from '@relevo/log/producers/batch-decision';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { RemoteReads } from './archive/remote-reads.ts';
-import { SDK_PRODUCER } from './partition-io.ts';
-import type { ProducerRules } from './partition-io.ts';
+import { SDK_PRODUCER_RULES } from './partition-io.ts';
+import type { ProducerProtocolRules } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 import { ExpiredProducerRetries } from './expired-producer-retries.ts';
 
@@ -44,24 +44,28 @@ export class ProducerChecks {
    * ApiError if the producer id was never issued or is fenced, or if data must first be loaded from
    * the object store. Omit `rules` for the broker's own batches, such as markers.
    */
-  decide(partition: Partition, header: BatchHeader, rules?: ProducerRules): BatchDecision {
+  decide(
+    partition: Partition,
+    header: BatchHeader,
+    rules?: ProducerProtocolRules,
+  ): BatchSequenceDecision {
     if (rules !== undefined && rules.kind !== 'relay')
       this.#checkNotFenced(partition, header, rules);
     const { log, restoredAfterEpoch: lastEpoch } = partition;
     const image = this.#deps.image();
     const producer = {
-      kind: (rules ?? SDK_PRODUCER).kind,
+      kind: (rules ?? SDK_PRODUCER_RULES).kind,
       isIdIssued: isProducerIdIssued(image, header.producerId),
       entry: log.producers.entryOf(header.producerId),
       isAdmitted: log.producers.skipsSequenceCheck(header),
     };
     const restore = lastEpoch === undefined ? undefined : { lastEpoch, log: partition };
-    const decision = decideBatch(header, producer, restore);
+    const decision = classifyProducerBatch(header, producer, restore);
     if (decision.kind === 'refused' && decision.reason === 'unissuedId')
       throw unissuedId(image, header);
     if (decision.kind !== 'needsRestoreOffset' || restore === undefined) return decision;
     const offset = this.#restoreOffset(partition, restore.lastEpoch);
-    return decideBatch(header, producer, { ...restore, offset });
+    return classifyProducerBatch(header, producer, { ...restore, offset });
   }
 
   /**
@@ -73,8 +77,8 @@ export class ProducerChecks {
     partition: Partition,
     leaderEpoch: LeaderEpoch,
     header: BatchHeader,
-    decision: BatchDecision,
-    rules: ProducerRules = SDK_PRODUCER,
+    decision: BatchSequenceDecision,
+    rules: ProducerProtocolRules = SDK_PRODUCER_RULES,
   ): void {
     const { name, log } = partition;
     const { producerId, baseSequence } = header;
@@ -121,7 +125,7 @@ export class ProducerChecks {
     { name }: Partition,
     leaderEpoch: LeaderEpoch,
     header: BatchHeader,
-    rules: ProducerRules = SDK_PRODUCER,
+    rules: ProducerProtocolRules = SDK_PRODUCER_RULES,
   ): void {
     if (!rules.keepsSequence || header.producerId === NO_PRODUCER_ID) return;
     this.#expiredProducers.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
@@ -131,7 +135,7 @@ export class ProducerChecks {
    * Throws if the producer id was issued before the cluster was restored from a backup.
    * Transactional producers are skipped, because their coordinator fences them.
    */
-  #checkNotFenced(partition: Partition, header: BatchHeader, rules: ProducerRules): void {
+  #checkNotFenced(partition: Partition, header: BatchHeader, rules: ProducerProtocolRules): void {
     const image = this.#deps.image();
     const refusal = header.isTransactional
       ? undefined
@@ -155,7 +159,7 @@ export class ProducerChecks {
   #restoreOffset(partition: Partition, lastEpoch: number): number {
     try {
       const end = this.#deps.remote.endOfEpoch(partition, lastEpoch as LeaderEpoch);
-      if (!(end instanceof PendingLoad)) return end.endOffset;
+      if (!(end instanceof PendingObjectStoreLoad)) return end.endOffset;
     } catch (error) {
       if (!(error instanceof StoreError)) throw error;
     }

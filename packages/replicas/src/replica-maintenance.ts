@@ -9,17 +9,21 @@ import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
-import { JOURNAL_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOURNAL_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves/moves';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LeaderWaitEvent } from '@relevo/replication/replica-state';
 import type { PartitionAppender } from './partition-appender.ts';
-import type { ExtendedLeases } from './extended-leases.ts';
+import type { ExtendedBrokerLeases } from './extended-leases.ts';
 import { updateDiskShortage } from './full-disks.ts';
 import type { DiskShortageDeps } from './full-disks.ts';
-import type { BackgroundWork } from './idle-replica-suspender.ts';
+import type { ReplicaBackgroundWork } from './idle-replica-suspender.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
@@ -34,7 +38,7 @@ import { TimeSlicer } from './time-slicer.ts';
 
 /** A sync or read that takes longer than this counts as hanging, and another replica should lead. */
 const SYNC_HANGS_MS = 3_000;
-export const MAINTENANCE_INTERVAL_MS = 500;
+export const REPLICA_MAINTENANCE_INTERVAL_MS = 500;
 /** Rate limit for the periodic checks of replicas, so that thousands of them do not slow down a failover. */
 const VISITS_PER_MS = 25;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
@@ -46,7 +50,7 @@ const FLUSH_INTERVAL_MS = 1_000;
  */
 const FLUSH_AFTER_QUIET_TIMES = 3;
 /** How often free disk space is checked when nothing is appended. */
-export const SPACE_CHECK_MS = 5_000;
+export const DISK_SPACE_CHECK_INTERVAL_MS = 5_000;
 /**
  * A replica whose log has failed is rebuilt from the leader. This is the pause before it may be
  * rebuilt again. The pause doubles each time, so that a broken disk does not cause endless copying.
@@ -71,7 +75,7 @@ export interface ReplicaMaintenanceDeps extends LocalHealthDeps, DiskShortageDep
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
   readonly appends: PartitionAppender;
-  readonly extendedLeases: ExtendedLeases;
+  readonly extendedLeases: ExtendedBrokerLeases;
   readonly deletions: RecordDeletions;
   readonly proposals: IsrProposals;
   readonly repairs: LogRepairs;
@@ -88,7 +92,7 @@ export interface ReplicaMaintenanceDeps extends LocalHealthDeps, DiskShortageDep
   readonly quietMs: number;
 }
 
-export class ReplicaMaintenance implements BackgroundWork {
+export class ReplicaMaintenance implements ReplicaBackgroundWork {
   readonly #deps: ReplicaMaintenanceDeps;
   /**
    * The back-off for each damaged replica: the earliest time at which it may again be rebuilt from
@@ -118,18 +122,19 @@ export class ReplicaMaintenance implements BackgroundWork {
   start(): void {
     const { quietMs, table } = this.#deps;
     const tickMs = (): number =>
-      Math.max(MAINTENANCE_INTERVAL_MS, table.active().size / VISITS_PER_MS);
+      Math.max(REPLICA_MAINTENANCE_INTERVAL_MS, table.active().size / VISITS_PER_MS);
     this.#every(tickMs, () => this.#tick());
     // A replica is suspended after being idle for `quietMs`, but only once its high watermark is
     // checkpointed. So write checkpoints more often if `quietMs` is short.
     this.#writeEvery(Math.min(CHECKPOINT_INTERVAL_MS, 2 * quietMs), () => this.#checkpoint());
-    this.#every(SPACE_CHECK_MS, () => {
+    this.#every(DISK_SPACE_CHECK_INTERVAL_MS, () => {
       this.#deps.directory.space.check();
       this.#deps.retention.reviewSpace();
     });
     this.#writeEvery(FLUSH_INTERVAL_MS, () => {
       const { directory, image } = this.#deps;
-      if (levelOf(image().features, METADATA_VERSION) >= JOURNAL_LEVEL) directory.journalAppends();
+      if (finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOURNAL_LEVEL)
+        directory.journalAppends();
       directory.flushSome(this.#pace, (FLUSH_AFTER_QUIET_TIMES * quietMs) / FLUSH_INTERVAL_MS);
     });
     this.#writeEvery(this.#deps.retentionCheckMs, () => this.#deps.retention.run());

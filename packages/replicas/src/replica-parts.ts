@@ -9,7 +9,11 @@
  */
 import type { BrokerEpoch } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
-import { COMPACTION_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  COMPACTION_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -19,11 +23,11 @@ import { BrokerArchive } from './archive/broker-archive.ts';
 import { LogCleaner } from './cleanup/log-cleaner.ts';
 import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
 import { DeletedRecordEraser } from './cleanup/deleted-record-eraser.ts';
-import { DamageChecks } from './integrity/damage-checks.ts';
+import { LogDamageChecks } from './integrity/damage-checks.ts';
 import { IdleReplicaSuspender } from './idle-replica-suspender.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
-import { MinOffsetReports } from './cleanup/min-offset-reports.ts';
-import { ExtendedLeases } from './extended-leases.ts';
+import { MinCommittedOffsetReports } from './cleanup/min-offset-reports.ts';
+import { ExtendedBrokerLeases } from './extended-leases.ts';
 import { FollowerReads } from './follower-reads.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
 import { FollowerLogStarts } from './replication/follower-log-starts.ts';
@@ -31,11 +35,11 @@ import { PartitionMetrics } from './partition-metrics.ts';
 import { PartitionTable } from './partition-table.ts';
 import { PartitionQueries } from './reading/partition-queries.ts';
 import { PartitionReader } from './reading/partition-reader.ts';
-import { ReadChecks } from './reading/read-checks.ts';
+import { PartitionReadChecks } from './reading/read-checks.ts';
 import { RecordDeletions } from './cleanup/record-deletions.ts';
 import { ReceiptChecks } from './integrity/receipt-checks.ts';
 import { ReplicaReconciler } from './replica-reconciler.ts';
-import { repairRoute } from './integrity/repair-calls.ts';
+import { logRepairRoute } from './integrity/repair-calls.ts';
 import { LogRepairs } from './integrity/log-repairs.ts';
 import { ReplicaReports } from './integrity/replica-reports.ts';
 import { NewReplicas } from './replication/new-replicas.ts';
@@ -59,9 +63,9 @@ export class ReplicaParts {
   readonly newReplicas: NewReplicas;
   readonly table: PartitionTable = new PartitionTable();
   readonly holds: HighWatermarkPauses;
-  readonly extendedLeases: ExtendedLeases;
+  readonly extendedLeases: ExtendedBrokerLeases;
   readonly appends: PartitionAppender;
-  readonly damageChecks: DamageChecks;
+  readonly damageChecks: LogDamageChecks;
   readonly reader: PartitionReader;
   readonly queries: PartitionQueries;
   readonly deletions: RecordDeletions;
@@ -69,7 +73,7 @@ export class ReplicaParts {
   readonly server: ReplicationServer;
   readonly client: ReplicationClient;
   readonly reconciler: ReplicaReconciler;
-  readonly minOffsets: MinOffsetReports;
+  readonly minOffsets: MinCommittedOffsetReports;
   readonly retention: Retention;
   readonly maintenance: ReplicaMaintenance;
   readonly repairs: LogRepairs;
@@ -98,7 +102,7 @@ export class ReplicaParts {
     const image = deps.image;
     this.#topics = new TopicMetrics({ ...deps, table }, options.topicMetricsMax);
     const reviewIsr = (partition: Partition): void => this.#isrManager.review(partition);
-    const checks = new DamageChecks({ ...deps, metrics });
+    const checks = new LogDamageChecks({ ...deps, metrics });
     this.damageChecks = checks;
     const { topicDefaults } = options;
     const settingsOf = (topic: StoredTopic): TopicSettings => this.reconciler.settingsOf(topic);
@@ -134,7 +138,7 @@ export class ReplicaParts {
       });
     }
     const leaseDeps = { ...deps, table, localId, clusterId, settingsOf };
-    this.extendedLeases = new ExtendedLeases(options.sessionTimeoutMs, leaseDeps);
+    this.extendedLeases = new ExtendedBrokerLeases(options.sessionTimeoutMs, leaseDeps);
     const shared = {
       ...deps,
       extendedLeases: this.extendedLeases,
@@ -158,7 +162,7 @@ export class ReplicaParts {
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
     this.appends = new PartitionAppender(shared);
-    const readChecks = new ReadChecks(shared);
+    const readChecks = new PartitionReadChecks(shared);
     this.reader = new PartitionReader({ ...shared, readChecks });
     this.queries = new PartitionQueries({ ...shared, readChecks });
     this.newReplicas = new NewReplicas({
@@ -207,7 +211,7 @@ export class ReplicaParts {
       strays,
       inSyncSets,
     });
-    this.minOffsets = new MinOffsetReports(shared);
+    this.minOffsets = new MinCommittedOffsetReports(shared);
     this.retention = new Retention({ ...options, ...shared, space, minOffsets: this.minOffsets });
     this.maintenance = new ReplicaMaintenance({
       ...shared,
@@ -232,7 +236,8 @@ export class ReplicaParts {
         ...shared,
         cleanerMetrics,
         isRecovering,
-        isAllowed: () => levelOf(image().features, METADATA_VERSION) >= COMPACTION_LEVEL,
+        isAllowed: () =>
+          finalizedFeatureLevel(image().features, METADATA_VERSION) >= COMPACTION_LEVEL,
         leaderWallMs: (each) => (each.leader ? Infinity : this.client.leaderWallMs(each)),
         isComplete: ({ placement }) =>
           placement !== undefined && placement.isr.length === placement.replicas.length,
@@ -261,7 +266,7 @@ export class ReplicaParts {
       ...this.minOffsets.routes(),
       ...this.#archive.routes(),
       this.extendedLeases.route(),
-      repairRoute(this.table),
+      logRepairRoute(this.table),
       compactedOffsetsRoute(this.table),
     ];
   }

@@ -31,10 +31,10 @@ import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import {
   METADATA_VERSION,
-  PORTABLE_NAMES_LEVEL,
-  levelOf,
+  PORTABLE_DIR_NAMES_LEVEL,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { isNeverLed } from '@relevo/controller/image';
+import { hasNeverHadLeader } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { minInSyncOf } from '@relevo/controller/moves/moves';
 import { rackPolicyOf } from '@relevo/controller/topics/racks';
@@ -137,7 +137,8 @@ export class ReplicaReconciler {
     this.#deps = deps;
     this.#defaults = { ...deps.topicDefaults };
     deps.directory.names.keepUsualWhile(
-      () => levelOf(deps.image().features, METADATA_VERSION) < PORTABLE_NAMES_LEVEL,
+      () =>
+        finalizedFeatureLevel(deps.image().features, METADATA_VERSION) < PORTABLE_DIR_NAMES_LEVEL,
     );
     this.#unassignedLogs = new UnassignedLogs({
       ...deps,
@@ -278,7 +279,7 @@ export class ReplicaReconciler {
   #add(topicId: Uuid, partition: number): void {
     const { image, table, localId } = this.#deps;
     const known = image().storedTopics.get(topicId)?.partitions[partition];
-    if (known !== undefined && isNeverLed(known)) return;
+    if (known !== undefined && hasNeverHadLeader(known)) return;
     const isHere =
       table.find(topicId, partition) !== undefined || this.#unassignedLogs.has(topicId, partition);
     if (!isHere && known?.replicas.includes(localId) !== true) return;

@@ -8,7 +8,7 @@
  * decreases.
  */
 import type { Uuid } from '@relevo/base/ids';
-import type { Measured, Metrics } from '@relevo/base/ports';
+import type { MetricMeasurement, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
@@ -90,9 +90,9 @@ export class TopicMetrics {
   }
 
   #counter(name: string, help: string, pick: (traffic: TrafficCounters) => number): void {
-    const read = (): Measured[] => {
+    const read = (): MetricMeasurement[] => {
       const shown = this.#choose();
-      const found: Measured[] = [];
+      const found: MetricMeasurement[] = [];
       for (const [id, { name: topic, traffic }] of this.#topics) {
         if (!shown.has(topic) || !this.#deps.table.hasTopic(id)) continue;
         found.push({ labels: { topic }, value: pick(traffic.into) });
@@ -105,9 +105,9 @@ export class TopicMetrics {
     this.#deps.metrics.measure(name, help, read, 'counter');
   }
 
-  #logBytes(): Measured[] {
+  #logBytes(): MetricMeasurement[] {
     const shown = this.#choose();
-    const found: Measured[] = [];
+    const found: MetricMeasurement[] = [];
     let others = 0;
     for (const { topic, partitions } of logSizes(this.#deps.table, ALL_TOPICS)) {
       const value = partitions.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);

@@ -1,5 +1,5 @@
 /** Per-topic counters of produced and fetched data. `topic-metrics.ts` exports them as metrics. */
-import { recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { recordCountAt, batchSizeAt } from '@relevo/record/batch-header';
 
 export class TrafficCounters {
   producedBytes = 0;
@@ -35,7 +35,7 @@ export class TopicTraffic {
   /** Counts the bytes and records of batches that are sent to a consumer. */
   fetched(batches: Uint8Array): void {
     let records = 0;
-    for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {
+    for (let at = 0; at < batches.length; at += batchSizeAt(batches, at)) {
       records += recordCountAt(batches, at);
     }
     this.into.fetchedBytes += batches.length;

@@ -2,7 +2,11 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
-import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  TRANSACTIONS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
 import { BatchError } from '@relevo/record/batch-error';
@@ -37,7 +41,7 @@ export function checkBatchAttributes(
     const message = `a transactional batch was sent with acks=${options.acks}: use acks=all`;
     throw new ApiError('INVALID_REQUIRED_ACKS', message);
   }
-  const level = levelOf(image.features, METADATA_VERSION);
+  const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
   if (level >= TRANSACTIONS_LEVEL) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',

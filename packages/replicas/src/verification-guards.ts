@@ -7,7 +7,7 @@
  *
  * Guards are discarded when the partition's leader changes, and so before any log truncation.
  */
-import { EPOCH_BUMP_VERSION } from '@relevo/log/segment/markers';
+import { EPOCH_BUMP_TRANSACTION_VERSION } from '@relevo/log/segment/markers';
 import type { TransactionMarker, VerificationGuard } from './partition-io.ts';
 
 /**
@@ -56,6 +56,7 @@ export class VerificationGuards {
    */
   markerArrived({ producerId, producerEpoch, transactionVersion }: TransactionMarker): void {
     const epoch = this.#byProducer.get(producerId)?.epoch ?? -1;
-    if (transactionVersion < EPOCH_BUMP_VERSION || epoch < producerEpoch) this.remove(producerId);
+    if (transactionVersion < EPOCH_BUMP_TRANSACTION_VERSION || epoch < producerEpoch)
+      this.remove(producerId);
   }
 }

@@ -7,7 +7,7 @@
  * "Usual" is only learned while no replica is copied fast from or to this broker. Otherwise each
  * slowdown would become the measure for the next.
  */
-import { FLOOR_BYTES_PER_SECOND, THROTTLE_WINDOW_MS } from './copy-throttle.ts';
+import { FLOOR_BYTES_PER_SECOND, COPY_THROTTLE_WINDOW_MS } from './copy-throttle.ts';
 
 /** Reassignments slow down when client latency exceeds its usual value by this factor. */
 const TOLERANCE = 1.5;
@@ -44,7 +44,7 @@ export class ClientLatency {
   /** Records how long a client has waited. */
   observe(waitedMs: number, nowMs: number): void {
     this.#roll(nowMs);
-    if (this.#worstMs === undefined) this.#windowEndMs = nowMs + THROTTLE_WINDOW_MS;
+    if (this.#worstMs === undefined) this.#windowEndMs = nowMs + COPY_THROTTLE_WINDOW_MS;
     this.#worstMs = Math.max(this.#worstMs ?? 0, waitedMs);
   }
 
@@ -72,7 +72,7 @@ export class ClientLatency {
     if (this.#worstMs === undefined || nowMs < this.#windowEndMs) return;
     const log = Math.log(this.#worstMs + SLACK_MS);
     this.#worstMs = undefined;
-    if (this.#windowEndMs - THROTTLE_WINDOW_MS >= this.#disturbedUntilMs) {
+    if (this.#windowEndMs - COPY_THROTTLE_WINDOW_MS >= this.#disturbedUntilMs) {
       this.#learned = Math.min(this.#learned + 1, USUAL_WINDOWS);
       this.#usualLog += (log - this.#usualLog) / this.#learned;
     }

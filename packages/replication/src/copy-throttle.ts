@@ -6,22 +6,22 @@
  * gets 40 MB/s. The extra 30 MB/s are called *earned*. So the backlog shrinks however high the
  * write rate is.
  *
- * Every `THROTTLE_WINDOW_MS`, the pace adapts to the *strain* of the source and target brokers: their
+ * Every `COPY_THROTTLE_WINDOW_MS`, the pace adapts to the *strain* of the source and target brokers: their
  * clients' latency divided by the tolerated latency (`ClientLatency`). A strain below 1 raises the
  * pace, and a strain above 1 lowers it, down to a minimum. Every ten seconds the pace drops to that
  * minimum for a moment, on all brokers at the same wall time, so that they see how long clients
  * wait without reassignment traffic.
  */
 
-export const THROTTLE_WINDOW_MS = 100;
+export const COPY_THROTTLE_WINDOW_MS = 100;
 export const FLOOR_BYTES_PER_SECOND: number = 2 ** 20;
-/** How often a throttled replica copy should call `CopyThrottle.grant` again. */
-export const GRANT_INTERVAL_MS = 10;
+/** How often a throttled replica copy should call `ReplicaCopyThrottle.grant` again. */
+export const REPLICA_COPY_GRANT_INTERVAL_MS = 10;
 /**
  * The usual minimum number of bytes that are sent to a new replica at a time. Less is not worth an
  * fsync on the target broker.
  */
-export const CHUNK_BYTES_MIN: number = 64 * 1024;
+export const REPLICA_COPY_CHUNK_BYTES_MIN: number = 64 * 1024;
 
 const START_BYTES_PER_SECOND = 16 * 2 ** 20;
 /**
@@ -67,7 +67,7 @@ export class ByteTokenBucket {
 }
 
 /** Permission to send one piece of a log to a new replica. */
-export interface CopyGrant {
+export interface ReplicaCopyGrant {
   readonly bytes: number;
   /** The effective rate of the replica copy: the lowest of all rate limits that apply to it. */
   readonly bytesPerSecond: number;
@@ -75,7 +75,7 @@ export interface CopyGrant {
   readonly budgets: readonly ByteTokenBucket[];
 }
 
-export class CopyThrottle {
+export class ReplicaCopyThrottle {
   readonly #budget = new ByteTokenBucket(START_BYTES_PER_SECOND);
   #bytesPerSecond = START_BYTES_PER_SECOND;
   #adjustedMs = -Infinity;
@@ -89,7 +89,7 @@ export class CopyThrottle {
   adjust(strain: number, nowMs: number, wallMs: number): void {
     const isProbing = strain > 0 && wallMs % PROBE_INTERVAL_MS < PROBE_MS;
     const elapsedMs = nowMs - this.#adjustedMs;
-    if (elapsedMs >= THROTTLE_WINDOW_MS) {
+    if (elapsedMs >= COPY_THROTTLE_WINDOW_MS) {
       const riseMax = this.#hasHeldBack && !isProbing ? RISE_MAX : 1;
       const factor = Math.max(FALL_MAX, Math.min(strain ** -GAIN, riseMax));
       const next = elapsedMs > FORGET_MS ? START_BYTES_PER_SECOND : this.#bytesPerSecond * factor;
@@ -109,7 +109,7 @@ export class CopyThrottle {
     limits: readonly ByteTokenBucket[],
     isUrgent: boolean,
     nowMs: number,
-  ): CopyGrant | undefined {
+  ): ReplicaCopyGrant | undefined {
     if (!limits.every((limit) => limit.isOpen(nowMs))) return undefined;
     if (!isUrgent && !this.#budget.isOpen(nowMs)) {
       this.#hasHeldBack = true;
@@ -119,8 +119,13 @@ export class CopyThrottle {
     const bytesPerSecond = Math.min(2 ** 31, ...budgets.map((each) => each.bytesPerSecond));
     // The more bytes are copied at once, the longer clients are delayed. So a slow replica copy
     // sends small chunks.
-    const smallest = Math.min(CHUNK_BYTES_MIN, (bytesPerSecond * THROTTLE_WINDOW_MS) / 1000);
-    const bytes = Math.ceil(Math.max(smallest, (bytesPerSecond * GRANT_INTERVAL_MS) / 1000));
+    const smallest = Math.min(
+      REPLICA_COPY_CHUNK_BYTES_MIN,
+      (bytesPerSecond * COPY_THROTTLE_WINDOW_MS) / 1000,
+    );
+    const bytes = Math.ceil(
+      Math.max(smallest, (bytesPerSecond * REPLICA_COPY_GRANT_INTERVAL_MS) / 1000),
+    );
     return { bytes, bytesPerSecond, budgets };
   }
 }

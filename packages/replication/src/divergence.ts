@@ -31,21 +31,21 @@ export interface EpochHistory {
   endOffsetForEpoch(asked: LeaderEpoch): EpochEnd;
 }
 
-export interface ReportedPosition {
+export interface ReportedLogPosition {
   /** Epoch of the last record; -1 if the log is empty. */
   readonly lastEpoch: LeaderEpoch;
   readonly endOffset: Offset;
 }
 
-export type PositionVerdict =
+export type LogDivergenceVerdict =
   /** The follower's log is a prefix of the leader's. Continue from its end. */
   | { readonly kind: 'prefix' }
   | { readonly kind: 'diverging'; readonly from: EpochEnd }
   /** The logs have nothing in common. Copy everything from the leader's log start. */
   | { readonly kind: 'outOfRange' };
 
-const PREFIX: PositionVerdict = { kind: 'prefix' };
-const OUT_OF_RANGE: PositionVerdict = { kind: 'outOfRange' };
+const PREFIX: LogDivergenceVerdict = { kind: 'prefix' };
+const OUT_OF_RANGE: LogDivergenceVerdict = { kind: 'outOfRange' };
 
 /**
  * Compares the position of a follower or consumer with the leader's log. `readableFrom` is the first offset that
@@ -53,9 +53,9 @@ const OUT_OF_RANGE: PositionVerdict = { kind: 'outOfRange' };
  */
 export function compareWithLeaderLog(
   leader: EpochHistory,
-  follower: ReportedPosition,
+  follower: ReportedLogPosition,
   readableFrom: Offset = leader.localLogStartOffset,
-): PositionVerdict {
+): LogDivergenceVerdict {
   if (follower.endOffset < readableFrom) return OUT_OF_RANGE;
   if (follower.lastEpoch === NO_LEADER_EPOCH) {
     return follower.endOffset <= leader.logEndOffset ? PREFIX : OUT_OF_RANGE;
@@ -72,9 +72,9 @@ export function compareWithLeaderLog(
  */
 export function checkFollowerDivergence(
   leader: EpochHistory,
-  follower: ReportedPosition,
+  follower: ReportedLogPosition,
   hasCommitted: boolean,
-): PositionVerdict {
+): LogDivergenceVerdict {
   const verdict = compareWithLeaderLog(leader, follower);
   if (verdict !== PREFIX || hasCommitted || follower.lastEpoch === NO_LEADER_EPOCH) return verdict;
   const { endOffset } = leader.endOffsetForEpoch(follower.lastEpoch);
@@ -83,7 +83,7 @@ export function checkFollowerDivergence(
 
 /** Returns the offset to which a follower truncates, given the diverging epoch that its leader has reported. */
 export function truncationPoint(
-  follower: EpochHistory & ReportedPosition,
+  follower: EpochHistory & ReportedLogPosition,
   leader: EpochEnd,
 ): Offset {
   assert(leader.epoch <= follower.lastEpoch, 'the epoch in the leader’s answer is not above ours', {
@@ -101,7 +101,7 @@ export function truncationPoint(
 }
 
 /** Whether a log that ends at `one` has records that a log that ends at `other` lacks. */
-export const isAhead = (one: ReportedPosition, other: ReportedPosition): boolean =>
+export const isLogAhead = (one: ReportedLogPosition, other: ReportedLogPosition): boolean =>
   one.endOffset > other.endOffset
     ? // A log that retention has emptied has no last epoch, so only the offsets count then.
       one.lastEpoch >= other.lastEpoch || one.lastEpoch === NO_LEADER_EPOCH

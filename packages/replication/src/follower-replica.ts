@@ -27,7 +27,7 @@ import { assert } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { truncationPoint } from './divergence.ts';
-import type { EpochEnd, EpochHistory, ReportedPosition } from './divergence.ts';
+import type { EpochEnd, EpochHistory, ReportedLogPosition } from './divergence.ts';
 
 export type FollowerPhase =
   | 'detached'
@@ -80,7 +80,7 @@ export type FollowerEffect =
   /** Sync the whole log, then call `onPrepared`. */
   | { readonly kind: 'sync' }
   /** Subscribe at the leader with this position and the leader epoch. */
-  | { readonly kind: 'subscribe'; readonly position: ReportedPosition }
+  | { readonly kind: 'subscribe'; readonly position: ReportedLogPosition }
   /** Append the message's batches, sync them, then call `synced`. */
   | { readonly kind: 'append' }
   /** Truncate the log to end at `to`, then call `truncated`. */
@@ -100,7 +100,7 @@ export type FollowerEffect =
    */
   | { readonly kind: 'ownDamage'; readonly at: Offset; readonly highWatermark: Offset };
 
-export interface FollowerStart {
+export interface FollowerReplicaInitialState {
   readonly leaderEpoch: LeaderEpoch;
   /** The last high watermark that this broker knew for the partition. */
   readonly highWatermark: Offset;
@@ -113,9 +113,9 @@ export interface FollowerStart {
 }
 
 /** A follower subscribes to its leader again if the leader has not answered within this time. */
-export const SUBSCRIPTION_TIMEOUT_MS = 5_000;
+export const FOLLOWER_SUBSCRIBE_TIMEOUT_MS = 5_000;
 export const REFUSED_RETRY_MIN_MS = 20;
-export const REFUSED_RETRY_MAX_MS = 1_000;
+export const FOLLOWER_REFUSED_RETRY_MAX_MS = 1_000;
 
 const NONE: FollowerEffect = { kind: 'none' };
 const SYNC: FollowerEffect = { kind: 'sync' };
@@ -137,7 +137,7 @@ export class FollowerReplica {
   #isLeaderConfirmed = false;
   #lostLeaderMs = -Infinity;
 
-  constructor(start: FollowerStart) {
+  constructor(start: FollowerReplicaInitialState) {
     this.leaderEpoch = start.leaderEpoch;
     this.#committedMayBeLost = start.committedMayBeLost;
     this.#highWatermark = start.highWatermark;
@@ -215,14 +215,18 @@ export class FollowerReplica {
    * Call this after a `sync` effect, when the whole log is durable. Returns the subscription to
    * send.
    */
-  onPrepared(position: ReportedPosition, nowMs: number): FollowerEffect {
+  onPrepared(position: ReportedLogPosition, nowMs: number): FollowerEffect {
     assert(this.#phase === 'preparing', 'prepared needs phase "preparing"', { phase: this.#phase });
     this.#syncedEnd = position.endOffset;
-    this.#enter('subscribing', nowMs + SUBSCRIPTION_TIMEOUT_MS);
+    this.#enter('subscribing', nowMs + FOLLOWER_SUBSCRIBE_TIMEOUT_MS);
     return { kind: 'subscribe', position };
   }
 
-  receive(said: LeaderUpdate, log: EpochHistory & ReportedPosition, nowMs: number): FollowerEffect {
+  receive(
+    said: LeaderUpdate,
+    log: EpochHistory & ReportedLogPosition,
+    nowMs: number,
+  ): FollowerEffect {
     const listens = this.#phase === 'subscribing' || this.#phase === 'following';
     if (!listens || said.leaderEpoch !== this.leaderEpoch) return NONE;
     this.#lostLeaderMs = -Infinity;
@@ -294,7 +298,7 @@ export class FollowerReplica {
     this.#enter('following');
   }
 
-  #diverged(from: EpochEnd, log: EpochHistory & ReportedPosition): FollowerEffect {
+  #diverged(from: EpochEnd, log: EpochHistory & ReportedLogPosition): FollowerEffect {
     const to = truncationPoint(log, from);
     assert(to < log.endOffset, 'each truncation makes the log shorter', {
       to,
@@ -336,7 +340,10 @@ export class FollowerReplica {
   }
 
   #refused(nowMs: number, waitMinMs = 0): FollowerEffect {
-    const growingMs = Math.min(REFUSED_RETRY_MAX_MS, REFUSED_RETRY_MIN_MS * 2 ** this.#refusals);
+    const growingMs = Math.min(
+      FOLLOWER_REFUSED_RETRY_MAX_MS,
+      REFUSED_RETRY_MIN_MS * 2 ** this.#refusals,
+    );
     const waitMs = Math.max(waitMinMs, growingMs);
     this.#refusals = Math.min(this.#refusals + 1, 10);
     this.#enter('refused', nowMs + waitMs);

@@ -24,7 +24,7 @@
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
-import type { RackRule } from '@relevo/base/in-sync';
+import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
 
 /**
  * What the controller has decided about a partition. It is the same on every broker at a given
@@ -77,12 +77,12 @@ export interface LeaderReplicaOptions {
   readonly isHeld?: () => boolean;
 }
 
-export interface LeaderStart {
+export interface LeaderReplicaInitialState {
   readonly state: PartitionState;
   /** `min.insync.replicas`; limited to the number of replicas. */
   readonly minIsr: number;
   /** How many racks the in-sync replicas must span. Default: racks do not matter. */
-  readonly racks?: RackRule;
+  readonly racks?: MinInSyncRacksRule;
   /** End of the log when this leader epoch began. */
   readonly epochStartOffset: Offset;
   readonly syncedEndOffset: Offset;
@@ -107,7 +107,7 @@ export interface FollowerReport {
  *     held          accepted, and the high watermark is unchanged
  *     advanced      accepted, and the high watermark has advanced
  */
-export type ReportVerdict = 'stale' | 'beyondEnd' | 'lostRecords' | 'held' | 'advanced';
+export type FollowerReportVerdict = 'stale' | 'beyondEnd' | 'lostRecords' | 'held' | 'advanced';
 
 export interface IsrMember {
   readonly brokerId: BrokerId;
@@ -149,9 +149,9 @@ const NO_REPORT = -1;
  * Pause after the controller has refused an ISR proposal, so that two nodes that disagree do not
  * keep each other busy.
  */
-export const PROPOSAL_PAUSE_MS = 250;
+export const ISR_PROPOSAL_PAUSE_MS = 250;
 /** How long a follower whose broker was fenced or has restarted may take to catch up before it leaves the ISR. */
-export const RESTART_GRACE_MS = 1_000;
+export const FOLLOWER_RESTART_GRACE_MS = 1_000;
 
 /**
  * A broker may take long to start all its replicas. Meanwhile, a follower on it that has no records
@@ -201,7 +201,7 @@ export class LeaderReplica {
   /** The members of ISRs that this leader proposed without getting an answer. The controller may still apply them. */
   readonly #unconfirmedIsrMembers = new Set<BrokerId>();
   #minIsr: number;
-  #racks: RackRule | undefined;
+  #racks: MinInSyncRacksRule | undefined;
   #logEnd: Offset;
   #syncedEnd: Offset;
   #highWatermark: Offset;
@@ -209,7 +209,7 @@ export class LeaderReplica {
   #proposeNotBeforeMs = 0;
   #handOverNotBeforeMs = 0;
 
-  constructor(options: LeaderReplicaOptions, start: LeaderStart, nowMs: number) {
+  constructor(options: LeaderReplicaOptions, start: LeaderReplicaInitialState, nowMs: number) {
     assert(start.highWatermark <= start.epochStartOffset, 'the high watermark is within the log', {
       ...start,
     });
@@ -263,7 +263,7 @@ export class LeaderReplica {
   get minIsr(): number {
     return Math.min(this.#minIsr, this.#replicas.length);
   }
-  get racks(): RackRule | undefined {
+  get racks(): MinInSyncRacksRule | undefined {
     return this.#racks;
   }
   /** Whether an ISR of just these replicas would satisfy `min.insync.replicas` and `min.insync.racks`. */
@@ -369,7 +369,7 @@ export class LeaderReplica {
    * must have compared epochs (see divergence.ts): only then does the same offset mean the same
    * records.
    */
-  report(report: FollowerReport, nowMs: number): ReportVerdict {
+  report(report: FollowerReport, nowMs: number): FollowerReportVerdict {
     if (report.leaderEpoch !== this.leaderEpoch) return 'stale';
     const follower = this.#followers.find(({ brokerId }) => brokerId === report.brokerId);
     if (follower === undefined || report.brokerEpoch < follower.brokerEpoch) return 'stale';
@@ -408,7 +408,7 @@ export class LeaderReplica {
 
   /**
    * Call it when a follower's broker has registered again. The log end that the follower reported
-   * before no longer counts. To stay in the ISR, it must catch up within `RESTART_GRACE_MS` instead
+   * before no longer counts. To stay in the ISR, it must catch up within `FOLLOWER_RESTART_GRACE_MS` instead
    * of the usual lag time.
    */
   onFollowerRestarted(brokerId: BrokerId, brokerEpoch: BrokerEpoch, nowMs: number): void {
@@ -416,7 +416,7 @@ export class LeaderReplica {
     if (follower === undefined || brokerEpoch <= follower.brokerEpoch) return;
     follower.brokerEpoch = brokerEpoch;
     follower.syncedEnd = NO_REPORT;
-    const graceMs = Math.min(RESTART_GRACE_MS, this.#options.replicaLagMs);
+    const graceMs = Math.min(FOLLOWER_RESTART_GRACE_MS, this.#options.replicaLagMs);
     const givenMs = nowMs + graceMs - this.#options.replicaLagMs;
     follower.lastCaughtUpMs = Math.min(follower.lastCaughtUpMs, givenMs);
     follower.markMs = follower.lastCaughtUpMs;
@@ -452,7 +452,7 @@ export class LeaderReplica {
     const handsOver =
       awaitsHandOver && nowMs >= this.#handOverNotBeforeMs && !this.#keepsMove(this.#isr);
     if (joining.length === 0 && leaving.length === 0 && !settles && !handsOver) return undefined;
-    if (handsOver) this.#handOverNotBeforeMs = nowMs + PROPOSAL_PAUSE_MS;
+    if (handsOver) this.#handOverNotBeforeMs = nowMs + ISR_PROPOSAL_PAUSE_MS;
     const members = this.#isr.filter((id) => !leaving.includes(id)).concat(joining);
     const isr: IsrMember[] = [];
     for (const brokerId of members) {
@@ -522,13 +522,18 @@ export class LeaderReplica {
       for (const { brokerId } of proposal.isr) this.#unconfirmedIsrMembers.add(brokerId);
     }
     this.#pending = undefined;
-    this.#proposeNotBeforeMs = nowMs + PROPOSAL_PAUSE_MS;
+    this.#proposeNotBeforeMs = nowMs + ISR_PROPOSAL_PAUSE_MS;
     this.#markMembers();
     return this.#advance();
   }
 
   /** Applies changed metadata or settings within this leader epoch. Returns true if the high watermark advanced. */
-  applyState(state: PartitionState, minIsr: number, nowMs: number, racks?: RackRule): boolean {
+  applyState(
+    state: PartitionState,
+    minIsr: number,
+    nowMs: number,
+    racks?: MinInSyncRacksRule,
+  ): boolean {
     assert(state.leaderEpoch === this.leaderEpoch, 'a new leader epoch needs a new LeaderReplica', {
       is: this.leaderEpoch,
       image: state.leaderEpoch,
@@ -639,7 +644,7 @@ export class LeaderReplica {
     const isAway = brokers(follower.brokerId)?.fenced === true;
     follower.awaySinceMs = isAway ? (follower.awaySinceMs ?? nowMs) : undefined;
     const awayMs = nowMs - (follower.awaySinceMs ?? Infinity);
-    if (awayMs >= Math.min(RESTART_GRACE_MS, replicaLagMs)) return true;
+    if (awayMs >= Math.min(FOLLOWER_RESTART_GRACE_MS, replicaLagMs)) return true;
     if (behindMs < replicaLagMs) return false;
     const hasNothing = follower.syncedEnd <= 0 && !follower.hasLeft;
     if (!hasNothing || behindMs >= TAKING_UP_LAGS_MAX * replicaLagMs) return true;

@@ -35,9 +35,9 @@ import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
-import type { RackRule } from '@relevo/base/in-sync';
-import { isAhead } from './divergence.ts';
-import type { ReportedPosition } from './divergence.ts';
+import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
+import { isLogAhead } from './divergence.ts';
+import type { ReportedLogPosition } from './divergence.ts';
 import type { FollowerProgress } from './follower-replica.ts';
 import type { LeaderReplica, PartitionState } from './leader-replica.ts';
 
@@ -83,9 +83,9 @@ type Completeness =
 
 interface Verifying {
   readonly kind: 'verifying';
-  readonly leader: Leadership;
+  readonly leader: PartitionLeadershipView;
   /** This replica's log end offset and last record epoch at the time when it became leader. */
-  readonly end: ReportedPosition;
+  readonly end: ReportedLogPosition;
   readonly sinceMs: number;
   untilMs: number;
   told: LeaderWaitEvent | undefined;
@@ -115,9 +115,9 @@ type Condition =
    * The log has failed or is damaged, and the controller is told. Nothing is served or appended
    * (invariants L3 and L4: no append follows a failed write, and damage is never truncated away).
    */
-  | ({ readonly kind: 'offline' } & Failure);
+  | ({ readonly kind: 'offline' } & ReplicaFailure);
 
-export interface Failure {
+export interface ReplicaFailure {
   readonly reason: string;
   /**
    * `damage`: durable bytes are damaged or missing. `disk`: the log could not be opened, read or
@@ -127,7 +127,7 @@ export interface Failure {
   readonly cause: 'damage' | 'disk' | 'other';
 }
 
-export type Leadership = Pick<
+export type PartitionLeadershipView = Pick<
   LeaderReplica,
   'leaderEpoch' | 'isr' | 'peers' | 'hasHeardAll' | 'hasHeardInSync'
 >;
@@ -138,7 +138,7 @@ export interface PartitionSituation {
     readonly leader: BrokerId;
   };
   readonly minIsr: number;
-  readonly racks?: RackRule;
+  readonly racks?: MinInSyncRacksRule;
   /** `unclean.leader.election.enable`. */
   readonly uncleanAllowed: boolean;
   /** Whether the broker is neither fenced nor shutting down. */
@@ -148,7 +148,7 @@ export interface PartitionSituation {
   readonly nowMs: number;
 }
 
-export interface FollowerEnd extends ReportedPosition {
+export interface FollowerLogEnd extends ReportedLogPosition {
   /**
    * Whether the follower's log, when it was opened, ended at the offset recorded by its last clean
    * shutdown (`ReplicaState.hadCleanEnd`). Default: false.
@@ -156,7 +156,7 @@ export interface FollowerEnd extends ReportedPosition {
   readonly hadCleanEnd?: boolean;
 }
 
-export type SubscriptionEffect =
+export type FollowerSubscriptionEffect =
   /**
    * Proceed as usual: compare the leader epochs of the follower's and the leader's logs, and let
    * the follower truncate if they diverge.
@@ -222,7 +222,7 @@ const TAKE_OVER_ROUND_TRIPS = 21;
 const UNVERIFIED: Completeness = { kind: 'unverified' };
 const VERIFIED: Completeness = { kind: 'verified' };
 const USABLE: Condition = { kind: 'usable' };
-const COMPARE: SubscriptionEffect = { kind: 'compare' };
+const COMPARE: FollowerSubscriptionEffect = { kind: 'compare' };
 
 const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
   // This follower may lack records, but so may the leader, which has not answered yet. So the
@@ -256,7 +256,7 @@ export class ReplicaState {
     return this.#condition.kind;
   }
   /** Why the replica is offline; undefined if it is not. */
-  get failure(): Failure | undefined {
+  get failure(): ReplicaFailure | undefined {
     return this.#condition.kind === 'offline' ? this.#condition : undefined;
   }
   get mayLead(): boolean {
@@ -380,7 +380,7 @@ export class ReplicaState {
    * Takes the replica offline. Returns true only for the first failure: later ones are its
    * consequences.
    */
-  failed(failure: Failure): boolean {
+  failed(failure: ReplicaFailure): boolean {
     if (this.#condition.kind === 'offline') return false;
     this.#condition = { kind: 'offline', ...failure };
     return true;
@@ -393,8 +393,8 @@ export class ReplicaState {
    * `acceptsLoss` is true if an operator has accepted that the log may lack records.
    */
   beganToLead(
-    leader: Leadership,
-    end: ReportedPosition,
+    leader: PartitionLeadershipView,
+    end: ReportedLogPosition,
     acceptsLoss: boolean,
     nowMs: number,
   ): void {
@@ -417,15 +417,15 @@ export class ReplicaState {
   /** Decides what this leader does when a follower asks to copy from `position` on. */
   followerSubscribes(
     follower: BrokerId,
-    position: FollowerEnd,
+    position: FollowerLogEnd,
     uncleanAllowed: boolean,
     nowMs: number,
-  ): SubscriptionEffect {
+  ): FollowerSubscriptionEffect {
     const state = this.#completeness;
     if (state.kind !== 'verifying') return COMPARE;
     const areBothClean = this.#hadCleanEnd && position.hadCleanEnd === true;
     if (areBothClean) state.untilMs = Math.min(state.untilMs, state.sinceMs + CLEAN_WAIT_MS);
-    if (!isAhead(position, state.end)) return COMPARE;
+    if (!isLogAhead(position, state.end)) return COMPARE;
     const { leader, end } = state;
     if (!leader.peers.includes(follower)) {
       if (!this.#waitsForPeers(nowMs)) return COMPARE;

@@ -1,6 +1,6 @@
 /** The pace against a model of a broker whose clients wait longer the faster it copies. */
 import { ClientLatency } from '#compiled/client-latency';
-import { CopyThrottle, GRANT_INTERVAL_MS } from '#compiled/copy-throttle';
+import { ReplicaCopyThrottle, REPLICA_COPY_GRANT_INTERVAL_MS } from '#compiled/copy-throttle';
 import { expect, test } from 'vitest';
 
 const MIB = 2 ** 20;
@@ -8,10 +8,10 @@ const START_MS = 5000;
 
 /** Copies from the fifth second on. Returns the MiB of each second. */
 function copied(seconds: number, waitMs: (mibPerSecond: number, second: number) => number) {
-  const [latency, pace] = [new ClientLatency(), new CopyThrottle()];
+  const [latency, pace] = [new ClientLatency(), new ReplicaCopyThrottle()];
   const mib = Array.from({ length: seconds }, () => 0);
   let recent = 0;
-  for (let nowMs = 0; nowMs < seconds * 1000; nowMs += GRANT_INTERVAL_MS) {
+  for (let nowMs = 0; nowMs < seconds * 1000; nowMs += REPLICA_COPY_GRANT_INTERVAL_MS) {
     const second = Math.floor(nowMs / 1000);
     latency.observe(waitMs(recent, second), nowMs);
     if (nowMs < START_MS) continue;
@@ -24,7 +24,7 @@ function copied(seconds: number, waitMs: (mibPerSecond: number, second: number) 
       latency.noteCopying(grant.bytesPerSecond, nowMs);
       bytes += grant.bytes;
     }
-    recent = 0.7 * recent + (0.3 * (bytes / MIB) * 1000) / GRANT_INTERVAL_MS;
+    recent = 0.7 * recent + (0.3 * (bytes / MIB) * 1000) / REPLICA_COPY_GRANT_INTERVAL_MS;
     mib[second] = (mib[second] ?? 0) + bytes / MIB;
   }
   return mib;

@@ -2,9 +2,9 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import {
   FollowerReplica,
-  REFUSED_RETRY_MAX_MS,
+  FOLLOWER_REFUSED_RETRY_MAX_MS,
   REFUSED_RETRY_MIN_MS,
-  SUBSCRIPTION_TIMEOUT_MS,
+  FOLLOWER_SUBSCRIBE_TIMEOUT_MS,
 } from '#compiled/follower-replica';
 import type { LeaderUpdate } from '#compiled/follower-replica';
 import {
@@ -159,9 +159,9 @@ describe('a follower', () => {
   test('asks again after a refusal, with growing waits, and after no answer', () => {
     const log = logOf(1);
     const replica = subscribed(log);
-    expect(replica.deadlineMs).toBe(SUBSCRIPTION_TIMEOUT_MS);
-    expect(replica.onDeadline(SUBSCRIPTION_TIMEOUT_MS)).toEqual({ kind: 'sync' });
-    let now = SUBSCRIPTION_TIMEOUT_MS;
+    expect(replica.deadlineMs).toBe(FOLLOWER_SUBSCRIBE_TIMEOUT_MS);
+    expect(replica.onDeadline(FOLLOWER_SUBSCRIBE_TIMEOUT_MS)).toEqual({ kind: 'sync' });
+    let now = FOLLOWER_SUBSCRIBE_TIMEOUT_MS;
     const waits: number[] = [];
     for (let refusals = 0; refusals < 9; refusals++) {
       replica.onPrepared(log, now);
@@ -173,7 +173,7 @@ describe('a follower', () => {
       expect(replica.onDeadline(now)).toEqual({ kind: 'sync' });
     }
     expect(waits[0]).toBe(REFUSED_RETRY_MIN_MS);
-    expect(waits.at(-1)).toBe(REFUSED_RETRY_MAX_MS);
+    expect(waits.at(-1)).toBe(FOLLOWER_REFUSED_RETRY_MAX_MS);
   });
 
   test('subscribes again after a failed append, because the rest of the stream would leave a gap', () => {

@@ -1,9 +1,13 @@
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
-import { LeaderReplica, PROPOSAL_PAUSE_MS, RESTART_GRACE_MS } from '#compiled/leader-replica';
+import {
+  LeaderReplica,
+  ISR_PROPOSAL_PAUSE_MS,
+  FOLLOWER_RESTART_GRACE_MS,
+} from '#compiled/leader-replica';
 import type {
   BrokerView,
   IsrProposal,
-  LeaderStart,
+  LeaderReplicaInitialState,
   PartitionState,
 } from '#compiled/leader-replica';
 import { describe, expect, test } from 'vitest';
@@ -22,7 +26,10 @@ const state = (isr: BrokerId[], partitionEpoch = 20): PartitionState => ({
   offline: [],
 });
 
-const leader = (change: Partial<LeaderStart> = {}, isr = ids(1, 2, 3)): LeaderReplica =>
+const leader = (
+  change: Partial<LeaderReplicaInitialState> = {},
+  isr = ids(1, 2, 3),
+): LeaderReplica =>
   new LeaderReplica(
     { localId: 1 as BrokerId, replicaLagMs: LAG_MS },
     {
@@ -273,7 +280,7 @@ describe('the in-sync set', () => {
     expect(replica.highWatermark).toBe(11);
     report(replica, 3, 11);
     expect(replica.proposeIsr(brokers(), 4)).toBeUndefined();
-    expect(members(replica.proposeIsr(brokers(), 4 + PROPOSAL_PAUSE_MS))).toEqual([1, 2, 3]);
+    expect(members(replica.proposeIsr(brokers(), 4 + ISR_PROPOSAL_PAUSE_MS))).toEqual([1, 2, 3]);
   });
 
   test('follows the newest image; a late answer to an old proposal changes nothing', () => {
@@ -322,13 +329,13 @@ describe('the in-sync set', () => {
     report(replica, 2, 20);
     expect(replica.highWatermark).toBe(10);
     // It proposes again, even the current set, until the partition epoch changes.
-    expect(replica.nextDeadlineMs()).toBe(PROPOSAL_PAUSE_MS);
-    const settling = replica.proposeIsr(brokers([3]), PROPOSAL_PAUSE_MS);
+    expect(replica.nextDeadlineMs()).toBe(ISR_PROPOSAL_PAUSE_MS);
+    const settling = replica.proposeIsr(brokers([3]), ISR_PROPOSAL_PAUSE_MS);
     expect(members(settling)).toEqual([1, 2]);
     if (settling === undefined) throw new Error('nothing was proposed');
     const epoch = 21 as PartitionEpoch;
     const accepted = { kind: 'accepted', partitionEpoch: epoch, isr: ids(1, 2), elr: [] } as const;
-    expect(replica.onIsrOutcome(settling, accepted, PROPOSAL_PAUSE_MS)).toBe(true);
+    expect(replica.onIsrOutcome(settling, accepted, ISR_PROPOSAL_PAUSE_MS)).toBe(true);
     expect(replica.highWatermark).toBe(20);
     expect(replica.nextDeadlineMs()).toBe(Infinity);
   });
@@ -366,15 +373,15 @@ describe('the in-sync set', () => {
     const alone = leader({}, ids(1, 2));
     report(alone, 2, 10);
     alone.onFollowerRestarted(2 as BrokerId, 99 as BrokerEpoch, 1_000);
-    expect(alone.proposeIsr(brokers(), 1_000 + RESTART_GRACE_MS - 1)).toBeUndefined();
-    expect(members(alone.proposeIsr(brokers(), 1_000 + RESTART_GRACE_MS))).toEqual([1]);
+    expect(alone.proposeIsr(brokers(), 1_000 + FOLLOWER_RESTART_GRACE_MS - 1)).toBeUndefined();
+    expect(members(alone.proposeIsr(brokers(), 1_000 + FOLLOWER_RESTART_GRACE_MS))).toEqual([1]);
   });
 
   test('soon drops a fenced member that does not return', () => {
     const replica = leader({}, ids(1, 2, 3));
     report(replica, 2, 10);
     expect(replica.proposeIsr(brokers([3]), 0)).toBeUndefined();
-    expect(members(replica.proposeIsr(brokers([3]), RESTART_GRACE_MS))).toEqual([1, 2]);
+    expect(members(replica.proposeIsr(brokers([3]), FOLLOWER_RESTART_GRACE_MS))).toEqual([1, 2]);
   });
 
   test('drops a member that returns without committed records, and reports it', () => {

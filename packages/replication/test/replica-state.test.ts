@@ -1,13 +1,13 @@
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import type { ReportedPosition } from '#compiled/divergence';
+import type { ReportedLogPosition } from '#compiled/divergence';
 import { ReplicaState } from '#compiled/replica-state';
-import type { FollowerEnd, PartitionSituation } from '#compiled/replica-state';
+import type { FollowerLogEnd, PartitionSituation } from '#compiled/replica-state';
 import { expect, test } from 'vitest';
 
 const ids = (members: readonly number[]) => members.map(brokerId);
-const at = (lastEpoch: number, endOffset: number): ReportedPosition => ({
+const at = (lastEpoch: number, endOffset: number): ReportedLogPosition => ({
   lastEpoch: lastEpoch as LeaderEpoch,
   endOffset: endOffset as Offset,
 });
@@ -26,7 +26,7 @@ function play(script: string, roundTripMs = 0) {
     hasHeardInSync: false,
   };
   let nowMs = 0;
-  const subscribes = (id: number, position: FollowerEnd, unclean = false) =>
+  const subscribes = (id: number, position: FollowerLogEnd, unclean = false) =>
     state.followerSubscribes(brokerId(id), position, unclean, nowMs);
   const events: Record<string, () => unknown> = {
     opens: () => state.opened(false),

@@ -5,7 +5,7 @@
 import { assert, defined } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
 import { compareWithLeaderLog } from '#compiled/divergence';
-import type { ReportedPosition } from '#compiled/divergence';
+import type { ReportedLogPosition } from '#compiled/divergence';
 import { FollowerReplica } from '#compiled/follower-replica';
 import type { FollowerEffect, LeaderUpdate } from '#compiled/follower-replica';
 import { LeaderReplica } from '#compiled/leader-replica';
@@ -26,7 +26,7 @@ interface Image extends PartitionState {
 }
 
 type ToLeader =
-  | { readonly kind: 'subscribe'; readonly epoch: LeaderEpoch; readonly at: ReportedPosition }
+  | { readonly kind: 'subscribe'; readonly epoch: LeaderEpoch; readonly at: ReportedLogPosition }
   | { readonly kind: 'ack'; readonly epoch: LeaderEpoch; readonly end: Offset };
 type ToFollower = LeaderUpdate & { readonly base: number; readonly entries: readonly Entry[] };
 

@@ -1,7 +1,7 @@
 /** A simple model of a log: one record per batch, and gaps where compaction has removed some. */
 import { assert } from '@relevo/base/assert';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import type { EpochEnd, EpochHistory, ReportedPosition } from '#compiled/divergence';
+import type { EpochEnd, EpochHistory, ReportedLogPosition } from '#compiled/divergence';
 
 export interface Entry {
   readonly epoch: LeaderEpoch;
@@ -15,7 +15,7 @@ export const holds = (log: ToyLog, offset: number, { value }: Entry): boolean =>
   log.entries[offset] === GAP || log.entries[offset]?.value === value;
 
 /** A log that loses its unsynced part when the broker crashes. */
-export class ToyLog implements EpochHistory, ReportedPosition {
+export class ToyLog implements EpochHistory, ReportedLogPosition {
   readonly localLogStartOffset: Offset = 0 as Offset;
   entries: Entry[] = [];
   durable: readonly Entry[] = [];

@@ -4,7 +4,7 @@ import { isIP } from 'node:net';
 import { performance } from 'node:perf_hooks';
 
 /** A certificate and its private key, as PEM. */
-export interface Identity {
+export interface CertificateAndKey {
   readonly cert: string;
   readonly key: string;
 }
@@ -30,8 +30,8 @@ const DAY_MS = 86_400_000;
 /** Creates a key and a certificate for a server, client or CA. Without `issuer`, it is self-signed. */
 export async function createCertificate(
   options: CertificateOptions,
-  issuer?: Identity,
-): Promise<Identity> {
+  issuer?: CertificateAndKey,
+): Promise<CertificateAndKey> {
   await import('reflect-metadata');
   const x509 = await import('@peculiar/x509');
   const {
@@ -76,7 +76,7 @@ export async function createCertificate(
   };
 }
 
-const signingKeyOf = ({ key }: Identity): Promise<webcrypto.CryptoKey> =>
+const signingKeyOf = ({ key }: CertificateAndKey): Promise<webcrypto.CryptoKey> =>
   webcrypto.subtle.importKey(
     'pkcs8',
     createPrivateKey(key).export({ type: 'pkcs8', format: 'der' }),

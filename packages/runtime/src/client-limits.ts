@@ -3,7 +3,7 @@
  * connections. Calls between cluster nodes are not limited.
  */
 import { RpcError } from '@relevo/base/ports';
-import type { DescriptorBudget } from './descriptor-budget.ts';
+import type { FileDescriptorBudget } from './descriptor-budget.ts';
 
 export interface ClientLimits {
   /** Connections on all listeners together, 1 or more. Default: 10,000. */
@@ -44,7 +44,7 @@ const UNKNOWN_MAX = 1_000;
 export class ConnectionLimiter {
   readonly #limits: ClientLimits;
   readonly #onRefused: (why: string) => void;
-  readonly #descriptors: DescriptorBudget | undefined;
+  readonly #descriptors: FileDescriptorBudget | undefined;
   /** The open connections by the peer's address and port, least recently used first. */
   readonly #connections: Map<string, Open> = new Map();
   #clientCalls = 0;
@@ -54,7 +54,7 @@ export class ConnectionLimiter {
   constructor(
     limits: ClientLimits = CLIENT_LIMITS,
     onRefused: (why: string) => void = () => undefined,
-    descriptors?: DescriptorBudget,
+    descriptors?: FileDescriptorBudget,
   ) {
     this.#descriptors = descriptors;
     this.#limits = limits;

@@ -66,7 +66,7 @@ export class NodeTimers implements Timers {
  * Like `setTimeout`, but reads the sockets before calling `run`. After the event loop was blocked,
  * Node.js runs timers first, so a request would time out although its response has arrived.
  */
-export function timeoutAfterInput(delayMs: number, run: () => void): TimerHandle {
+export function setTimeoutAfterSocketReads(delayMs: number, run: () => void): TimerHandle {
   let immediate: NodeJS.Immediate | undefined;
   const timeout = setTimeout(
     () => (immediate = setImmediate(run)),
@@ -83,7 +83,9 @@ export function timeoutAfterInput(delayMs: number, run: () => void): TimerHandle
 /** The timers of the SDK, which shares its event loop with handlers that may block it. */
 export class ClientTimers extends NodeTimers {
   override after(delayMs: number, run: () => void): TimerHandle {
-    return delayMs < TIMEOUT_MS_MIN ? super.after(delayMs, run) : timeoutAfterInput(delayMs, run);
+    return delayMs < TIMEOUT_MS_MIN
+      ? super.after(delayMs, run)
+      : setTimeoutAfterSocketReads(delayMs, run);
   }
 }
 

@@ -8,7 +8,7 @@ import type { Lz4Frame } from './lz4-frame.ts';
 import type { nativeLibrary } from './native-library.ts';
 import { zstdForWasm } from './zstd-frame.ts';
 
-export type FindNative = typeof nativeLibrary;
+export type NativeLibraryLoader = typeof nativeLibrary;
 
 export interface CodecLibrary<Packed = Buffer> {
   compress(plain: Buffer): Uint8Array | Promise<Uint8Array>;
@@ -25,7 +25,7 @@ const ZSTD_LEVEL = 3;
 const LZ4_LARGE_BYTES = 2 << 20;
 
 /** Loads a snappy library. It works on single blocks, without the xerial framing that Kafka uses. */
-export async function loadSnappy(findNative: FindNative): Promise<CodecLibrary> {
+export async function loadSnappy(findNative: NativeLibraryLoader): Promise<CodecLibrary> {
   const native = findNative('snappy');
   if (native !== undefined) {
     return {
@@ -44,7 +44,7 @@ export async function loadSnappy(findNative: FindNative): Promise<CodecLibrary> 
   };
 }
 
-export async function loadLz4(findNative: FindNative): Promise<CodecLibrary<Lz4Frame>> {
+export async function loadLz4(findNative: NativeLibraryLoader): Promise<CodecLibrary<Lz4Frame>> {
   const native = findNative('lz4-napi');
   if (native !== undefined) {
     return {
@@ -66,7 +66,7 @@ export async function loadLz4(findNative: FindNative): Promise<CodecLibrary<Lz4F
   };
 }
 
-export async function loadZstd(findNative: FindNative): Promise<CodecLibrary> {
+export async function loadZstd(findNative: NativeLibraryLoader): Promise<CodecLibrary> {
   const native = findNative('@mongodb-js/zstd');
   if (native !== undefined) {
     return {

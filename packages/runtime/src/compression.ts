@@ -10,7 +10,12 @@ import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import { messageOf } from '@relevo/base/errors';
 import { BatchError } from '@relevo/record/batch-error';
-import { malformed, snappyCompress, snappyDecompress, tooLarge } from '@relevo/record/compression';
+import {
+  malformedCompressionError,
+  snappyCompress,
+  snappyDecompress,
+  decompressedTooLargeError,
+} from '@relevo/record/compression';
 import type {
   CompressionCodecs,
   CompressionType,
@@ -19,7 +24,7 @@ import type {
 } from '@relevo/record/compression';
 import { asBuffer } from './as-buffer.ts';
 import { loadLz4, loadSnappy, loadZstd } from './codec-libraries.ts';
-import type { CodecLibrary, FindNative } from './codec-libraries.ts';
+import type { CodecLibrary, NativeLibraryLoader } from './codec-libraries.ts';
 import { gzipMembersSize } from './gzip-members.ts';
 import { readLz4Frame } from './lz4-frame.ts';
 import { nativeLibrary } from './native-library.ts';
@@ -34,9 +39,9 @@ const GZIP_PIECE_BYTES = 1 << 20;
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
 
-export const codecs: CompressionCodecs = createCodecs(nativeLibrary);
+export const codecs: CompressionCodecs = createCompressionCodecs(nativeLibrary);
 
-export function createCodecs(findNative: FindNative): CompressionCodecs {
+export function createCompressionCodecs(findNative: NativeLibraryLoader): CompressionCodecs {
   const lz4 = onFirstUse('lz4', 'lz4-napi', () => loadLz4(findNative));
   const snappy = snappyInTurns(onFirstUse('snappy', 'snappy', () => loadSnappy(findNative)));
   const zstd = onFirstUse('zstd', '@mongodb-js/zstd', () => loadZstd(findNative));
@@ -54,12 +59,12 @@ export function createCodecs(findNative: FindNative): CompressionCodecs {
         return snappyDecompress(bytes, snappy, maxBytes, options);
       case 'lz4': {
         const frame = readLz4Frame(bytes, options.onProblem);
-        if (frame.size > maxBytes) throw tooLarge(type, maxBytes);
+        if (frame.size > maxBytes) throw decompressedTooLargeError(type, maxBytes);
         return (await lz4()).decompress(frame, maxBytes);
       }
       case 'zstd':
         if (!(await zstdFitsWithin(bytes, maxBytes, options.onProblem)))
-          throw tooLarge(type, maxBytes);
+          throw decompressedTooLargeError(type, maxBytes);
         return (await zstd()).decompress(bytes, maxBytes);
     }
   }
@@ -88,7 +93,7 @@ export function createCodecs(findNative: FindNative): CompressionCodecs {
       } catch (error) {
         throw asBatchError(type, maxBytes, error);
       }
-      if (plain.length > maxBytes) throw tooLarge(type, maxBytes);
+      if (plain.length > maxBytes) throw decompressedTooLargeError(type, maxBytes);
       // Makes sure that all codecs return a Buffer.
       return asBuffer(plain);
     },
@@ -160,7 +165,11 @@ async function gzipDecompress(
 function asBatchError(type: CompressionType, maxBytes: number, error: unknown): BatchError {
   if (error instanceof BatchError) return error;
   if (error instanceof RangeError && 'code' in error && error.code === 'ERR_BUFFER_TOO_LARGE') {
-    return tooLarge(type, maxBytes);
+    return decompressedTooLargeError(type, maxBytes);
   }
-  return malformed(type, error instanceof Error ? error.message : String(error), error);
+  return malformedCompressionError(
+    type,
+    error instanceof Error ? error.message : String(error),
+    error,
+  );
 }

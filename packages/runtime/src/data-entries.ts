@@ -6,11 +6,11 @@ import { quoteForShell } from '@relevo/base/shell-words';
 export const LOST_AND_FOUND = 'lost+found';
 
 /** The names in a data directory, which may be the root of a file system. */
-export const dataEntries = (directory: string): string[] =>
+export const listDataDirectory = (directory: string): string[] =>
   readdirSync(directory).filter((name) => name !== LOST_AND_FOUND);
 
 /** Says that `path` belongs to another user, and how to take over the data directory that it is in. */
-export function wrongOwnerText(path: string, directory: string): string {
+export function wrongFileOwnerMessage(path: string, directory: string): string {
   const { uid, gid } = statSync(path);
   const own = `${process.getuid?.()}:${process.getgid?.()}`;
   const cause = uid === 0 && path !== directory ? ', as after a start with sudo' : '';

@@ -13,8 +13,8 @@
 import { subscribe } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { openFileCount, openListeners } from './disk.ts';
-import { hostOf } from './proxy-header.ts';
+import { openFileCount, fileOpenListeners } from './disk.ts';
+import { normalizeIpAddress } from './proxy-header.ts';
 
 /** What Node.js, the listeners and the disk's spare descriptors take. */
 const PROCESS_DESCRIPTORS = 48;
@@ -25,7 +25,7 @@ const RESERVE_MAX = 1_024;
 const CLIENTS_MIN = 32;
 
 /** The most descriptors that this process may have open. Undefined if the system has or tells no limit. */
-export function descriptorLimit(): number | undefined {
+export function fileDescriptorLimit(): number | undefined {
   const limit = Number(process.platform === 'linux' ? limitOnLinux() : reportedLimit());
   return limit > 0 ? limit : undefined;
 }
@@ -44,7 +44,7 @@ function reportedLimit(): unknown {
   return report.userLimits?.open_files?.soft;
 }
 
-export class DescriptorBudget {
+export class FileDescriptorBudget {
   readonly limit: number;
   readonly #reserve: number;
   readonly #onClosed: (why: string) => void;
@@ -59,7 +59,7 @@ export class DescriptorBudget {
     this.limit = limit;
     this.#reserve = Math.floor(Math.min(Math.max(limit * RESERVE_SHARE, RESERVE_MIN), RESERVE_MAX));
     this.#onClosed = onClosed;
-    openListeners.add(() => this.#makeRoom());
+    fileOpenListeners.add(() => this.#makeRoom());
     subscribe('net.server.socket', (message) =>
       this.#accepted((message as { socket: Socket }).socket),
     );
@@ -136,5 +136,5 @@ export class DescriptorBudget {
 /** The doors write IPv6 addresses in different ways. */
 function keyOf(peer: string): string {
   const colon = peer.lastIndexOf(':');
-  return hostOf(peer.slice(0, colon)) + peer.slice(colon);
+  return normalizeIpAddress(peer.slice(0, colon)) + peer.slice(colon);
 }

@@ -22,7 +22,7 @@ import {
 } from 'node:fs';
 import process from 'node:process';
 import { DiskError } from '@relevo/base/ports';
-import { wrongOwnerText } from './data-entries.ts';
+import { wrongFileOwnerMessage } from './data-entries.ts';
 import { diskErrorFrom } from './disk-error.ts';
 import { lockSocket } from './lock-socket.ts';
 
@@ -52,7 +52,7 @@ export function lockDirectory(directory: string): { release(): void } {
     denied(socketPath) {
       if (isAlive(holderIn(path) ?? '')) return inUse();
       // The lock stays: its holder may run in another container, and its other files are foreign too.
-      const message = `${wrongOwnerText(socketPath, real)}, once no broker of that user runs there`;
+      const message = `${wrongFileOwnerMessage(socketPath, real)}, once no broker of that user runs there`;
       return new DiskError('DENIED', directory, message);
     },
   });
@@ -195,7 +195,7 @@ function statOf(pid: number): ProcessStat {
 function notWritable(thrown: unknown, directory: string): DiskError {
   const error = diskErrorFrom(thrown, 'write to', directory);
   if (error.code !== 'DENIED') return error;
-  const message = `${wrongOwnerText(directory, directory)}, mount it writable, or choose another log.dir`;
+  const message = `${wrongFileOwnerMessage(directory, directory)}, mount it writable, or choose another log.dir`;
   return new DiskError('DENIED', directory, message, { cause: thrown });
 }
 

@@ -33,14 +33,14 @@ import { open, rename } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import { dirname } from 'node:path';
 import { DiskError } from '@relevo/base/ports';
-import type { DirectoryEntry, Disk, DiskFile, ReplaceOffLoop } from '@relevo/base/ports';
+import type { DirectoryEntry, Disk, DiskFile, ReplaceFileOffEventLoop } from '@relevo/base/ports';
 import { LOST_AND_FOUND } from './data-entries.ts';
 import { lockDirectory } from './directory-lock.ts';
 import { diskErrorFrom } from './disk-error.ts';
-import { syncAll, syncData } from './file-sync.ts';
+import { fsyncFile, fdatasyncFile } from './file-sync.ts';
 import { newBytes } from './memory.ts';
-import { SpaceFreer } from './space-freer.ts';
-import { SyncThread } from './sync-thread.ts';
+import { DiskSpaceFreer } from './space-freer.ts';
+import { FsyncThread } from './sync-thread.ts';
 
 const MODES = {
   create: constants.O_RDWR | constants.O_CREAT,
@@ -54,13 +54,13 @@ const IO_BYTES_MAX = 2 ** 30;
 /** The descriptors of all open `NodeFile`s, each with its inode once that has been looked up. */
 const openFiles = new Map<number, number | undefined>();
 
-const syncThread = new SyncThread();
+const syncThread = new FsyncThread();
 
 /** How many files of all disks of this process are open. */
 export const openFileCount = (): number => openFiles.size;
 
 /** Called after each open of a file. */
-export const openListeners: Set<() => void> = new Set();
+export const fileOpenListeners: Set<() => void> = new Set();
 
 function isInUse(inode: number): boolean {
   for (const [fd, known] of openFiles) {
@@ -90,7 +90,7 @@ class NodeFile implements DiskFile {
     this.path = path;
     this.#fd = fd;
     openFiles.set(fd, undefined);
-    for (const listener of openListeners) listener();
+    for (const listener of fileOpenListeners) listener();
   }
 
   #open(action: string): number {
@@ -251,7 +251,7 @@ async function writeAndSync(path: string, bytes: Uint8Array): Promise<void> {
   const file = await open(path, 'w', 0o644);
   try {
     await file.writeFile(bytes);
-    await syncData(file);
+    await fdatasyncFile(file);
   } finally {
     await file.close();
   }
@@ -270,7 +270,7 @@ function filesBelow(directory: string): string[] {
  * Computes the free bytes from a `statfs` result. The correct block size is `frsize`, which only
  * newer Node.js versions report. `bsize` can be hundreds of times too large on Docker Desktop.
  */
-export const availableBytes = (stats: {
+export const freeDiskBytesFromStatfs = (stats: {
   readonly bavail: number;
   readonly bsize: number;
   readonly frsize?: number;
@@ -282,7 +282,7 @@ const blockBytes = (stats: { readonly bsize: number; readonly frsize?: number })
 export class NodeDisk implements Disk {
   /** Errors of background syncs, by directory. Linux reports an error only once, so the next sync rethrows it. */
   readonly #unreported = new Map<string, unknown>();
-  readonly #freer = new SpaceFreer({
+  readonly #freer = new DiskSpaceFreer({
     isInUse,
     syncDirectory: (directory) =>
       this.syncDirectory(directory).catch((error: unknown) => {
@@ -334,14 +334,18 @@ export class NodeDisk implements Disk {
     );
   }
 
-  readonly replaceOffLoop: ReplaceOffLoop | undefined = async ({ from, to }, bytes, isCurrent) => {
+  readonly replaceOffLoop: ReplaceFileOffEventLoop | undefined = async (
+    { from, to },
+    bytes,
+    isCurrent,
+  ) => {
     try {
       await writeAndSync(from, bytes);
       if (!isCurrent()) return;
       await rename(from, to);
       const directory = await open(dirname(to), constants.O_RDONLY | constants.O_DIRECTORY);
       try {
-        await syncAll(directory);
+        await fsyncFile(directory);
       } finally {
         await directory.close();
       }
@@ -405,7 +409,9 @@ export class NodeDisk implements Disk {
   }
 
   freeBytes(path: string): number {
-    return attempt('stat the file system of', path, () => availableBytes(statfsSync(path)));
+    return attempt('stat the file system of', path, () =>
+      freeDiskBytesFromStatfs(statfsSync(path)),
+    );
   }
 
   capacityBytes(path: string): number {

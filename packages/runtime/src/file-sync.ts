@@ -3,6 +3,6 @@ import { fdatasync, fsync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { promisify } from 'node:util';
 
-export const syncData = (file: FileHandle): Promise<void> => promisify(fdatasync)(file.fd);
+export const fdatasyncFile = (file: FileHandle): Promise<void> => promisify(fdatasync)(file.fd);
 
-export const syncAll = (file: FileHandle): Promise<void> => promisify(fsync)(file.fd);
+export const fsyncFile = (file: FileHandle): Promise<void> => promisify(fsync)(file.fd);

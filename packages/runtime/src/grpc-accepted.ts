@@ -1,7 +1,7 @@
 /** A connection that a listener has accepted. It is pinged, and told how many calls it may have open. */
 import type { ServerHttp2Session } from 'node:http2';
 import { ConnectionHolds } from '@relevo/base/connection-holds';
-import type { Audience, Origin } from '@relevo/base/ports';
+import type { RpcAudience, Origin } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { CONCURRENT_CALLS_MAX } from './grpc-options.ts';
 import { KeepalivePinger } from './grpc-pings.ts';
@@ -55,7 +55,7 @@ export class AcceptedConnection {
     return !this.#hasClusterCalls;
   }
 
-  called(audience: Audience): void {
+  called(audience: RpcAudience): void {
     this.#hasClusterCalls ||= audience === 'cluster';
     this.#announce();
   }

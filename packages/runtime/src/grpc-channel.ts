@@ -12,22 +12,22 @@ import type {
   CallOptions,
   Channel,
   Codec,
-  ExpectedCluster,
+  ExpectedClusterIdLookup,
   MessageStream,
   Method,
   StreamEvents,
   TimerHandle,
 } from '@relevo/base/ports';
-import { timeoutAfterInput } from './clock.ts';
+import { setTimeoutAfterSocketReads } from './clock.ts';
 import { GrpcConnection } from './grpc-connection.ts';
-import type { ConnectionOptions } from './grpc-connection.ts';
-import { MESSAGE_BYTES_MAX, NODE_HEADER } from './grpc-options.ts';
-import { Frame, HEADER_BYTES } from './grpc-frame.ts';
-import { directWriterOf, http2StreamOf } from './grpc-internals.ts';
-import type { DirectWriter } from './grpc-internals.ts';
-import type { MessageReader } from './grpc-reader.ts';
+import type { GrpcConnectionOptions } from './grpc-connection.ts';
+import { GRPC_MESSAGE_BYTES_MAX, GRPC_TARGET_NODE_HEADER } from './grpc-options.ts';
+import { PooledGrpcFrame, GRPC_FRAME_HEADER_BYTES } from './grpc-frame.ts';
+import { grpcDirectWriterOf, http2StreamOf } from './grpc-internals.ts';
+import type { GrpcDirectWriter } from './grpc-internals.ts';
+import type { GrpcMessageReader } from './grpc-reader.ts';
 import { fromGrpcStatus, toRpcError } from './grpc-status.ts';
-import { GrpcStream, tooLarge } from './grpc-stream.ts';
+import { GrpcStream, grpcMessageTooLargeError } from './grpc-stream.ts';
 
 type GrpcCall = ReturnType<ChannelInterface['createCall']>;
 
@@ -42,17 +42,17 @@ const NOTHING: Codec<never> = {
   },
 };
 
-export interface DialOptions extends ConnectionOptions {
+export interface DialOptions extends GrpcConnectionOptions {
   /** The client id that is sent with each call, for quotas and the audit log. */
   readonly clientId?: string;
   /**
    * Sets up authentication for a new channel. It returns a function that supplies the
    * `authorization` header for each call. If that function rejects, the call fails with its error.
    */
-  readonly login?: ((channel: Channel) => Authorize) | undefined;
+  readonly login?: ((channel: Channel) => GrpcAuthorizationProvider) | undefined;
 }
 
-export type Authorize = (path: string) => Promise<string | undefined>;
+export type GrpcAuthorizationProvider = (path: string) => Promise<string | undefined>;
 
 export class GrpcClientChannel implements Channel {
   readonly address: string;
@@ -60,13 +60,18 @@ export class GrpcClientChannel implements Channel {
   expectedNode?: () => string | undefined;
   readonly #options: DialOptions;
   readonly #peer: HostPort;
-  readonly #authorize: Authorize | undefined;
-  readonly #expected: ExpectedCluster | undefined;
+  readonly #authorize: GrpcAuthorizationProvider | undefined;
+  readonly #expected: ExpectedClusterIdLookup | undefined;
   #connection: GrpcConnection | undefined;
   readonly #streams: Set<ClientStream<unknown, unknown>> = new Set();
   #closed = false;
 
-  constructor(address: string, peer: HostPort, options: DialOptions, expected?: ExpectedCluster) {
+  constructor(
+    address: string,
+    peer: HostPort,
+    options: DialOptions,
+    expected?: ExpectedClusterIdLookup,
+  ) {
     this.#expected = expected;
     this.address = address;
     this.#options = options;
@@ -95,7 +100,7 @@ export class GrpcClientChannel implements Channel {
         },
       };
       const deadline = performance.now() + Math.max(0, options.deadlineMs);
-      const body = Frame.encode(method.request, request);
+      const body = PooledGrpcFrame.encode(method.request, request);
       this.#start(method, NOTHING, method.response, events, { deadline, body });
     });
   }
@@ -105,7 +110,7 @@ export class GrpcClientChannel implements Channel {
     request: Request,
     events: StreamEvents<Response>,
   ): MessageStream<never> {
-    const body = Frame.encode(method.request, request);
+    const body = PooledGrpcFrame.encode(method.request, request);
     return this.#start(method, NOTHING, method.response, events, { body });
   }
 
@@ -129,7 +134,7 @@ export class GrpcClientChannel implements Channel {
     encoder: Codec<Out>,
     decoder: Codec<In>,
     events: StreamEvents<In>,
-    { deadline = Infinity, body }: { deadline?: number; body?: Frame },
+    { deadline = Infinity, body }: { deadline?: number; body?: PooledGrpcFrame },
   ): ClientStream<In, Out> {
     const stream: ClientStream<In, Out> = new ClientStream(encoder, decoder, {
       address: this.address,
@@ -150,8 +155,8 @@ export class GrpcClientChannel implements Channel {
     this.#streams.add(stream);
     if (this.#closed) {
       stream.refuse(events, new RpcError('CANCELLED', `the channel to ${this.address} is closed`));
-    } else if (body !== undefined && body.length > MESSAGE_BYTES_MAX) {
-      stream.refuse(events, tooLarge(body.length));
+    } else if (body !== undefined && body.length > GRPC_MESSAGE_BYTES_MAX) {
+      stream.refuse(events, grpcMessageTooLargeError(body.length));
     } else {
       if (this.#connection === undefined || this.#connection.ended)
         this.#connection = new GrpcConnection(this.address, this.#peer, this.#options);
@@ -162,7 +167,7 @@ export class GrpcClientChannel implements Channel {
 }
 
 const authorization = (
-  authorize: Authorize,
+  authorize: GrpcAuthorizationProvider,
   path: string,
   stream: MessageStream<never>,
 ): CallCredentials =>
@@ -204,9 +209,9 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
    * would fail the call even if the response is already waiting in the socket.
    */
   #deadlineTimer: TimerHandle | undefined;
-  #reader: MessageReader | undefined;
+  #reader: GrpcMessageReader | undefined;
   /** Writes messages directly, bypassing grpc-js's upper layers. Available once the first message was sent. */
-  #writer: DirectWriter | undefined;
+  #writer: GrpcDirectWriter | undefined;
 
   constructor(encoder: Codec<Out>, decoder: Codec<In>, options: ClientStreamOptions) {
     super(encoder, decoder);
@@ -214,11 +219,15 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   }
 
   /** Starts the call. If there is a `body`, it is the only message to send. */
-  start(connection: GrpcConnection, events: StreamEvents<In>, body: Frame | undefined): void {
+  start(
+    connection: GrpcConnection,
+    events: StreamEvents<In>,
+    body: PooledGrpcFrame | undefined,
+  ): void {
     this.#connection = connection;
     connection.add(this);
     if (this.#leftMs < Infinity) {
-      this.#deadlineTimer = timeoutAfterInput(this.#leftMs, () =>
+      this.#deadlineTimer = setTimeoutAfterSocketReads(this.#leftMs, () =>
         this.cancel(new RpcError('DEADLINE_EXCEEDED', 'the deadline has passed')),
       );
     }
@@ -234,14 +243,15 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     const { clientId, clusterId, node, seenStarts } = this.#options;
     const headers = header('client-id', clientId);
     if (clusterId) headers.set('relevo-cluster-id', encodeURIComponent(clusterId));
-    if (node && node !== this.#connection?.confirmedNode) headers.set(NODE_HEADER, node);
+    if (node && node !== this.#connection?.confirmedNode)
+      headers.set(GRPC_TARGET_NODE_HEADER, node);
     if (seenStarts) headers.set('relevo-seen-starts', seenStarts);
     if (this.#leftMs <= TOLD_TIMEOUT_MS_MAX) headers.set('grpc-timeout', `${this.#leftMs}m`);
     call.start(headers, {
       onReceiveMetadata: (answer) => {
-        if (this.#connection && answer.get(NODE_HEADER).length > 0)
+        if (this.#connection && answer.get(GRPC_TARGET_NODE_HEADER).length > 0)
           this.#connection.confirmedNode = node;
-        this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);
+        this.#reader ??= this.readFrom(call, GRPC_MESSAGE_BYTES_MAX);
         this.#connection?.setSession(http2StreamOf(call).session);
         this.#connection?.noteActivity();
       },
@@ -276,11 +286,11 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     else if (call === undefined) this.#deferred.push(() => this.write(messages, done));
     else {
       const callback = (): void => {
-        this.#writer = directWriterOf(call);
+        this.#writer = grpcDirectWriterOf(call);
         this.#connection?.setSession(http2StreamOf(call).session);
         done();
       };
-      call.sendMessageWithContext({ callback }, messages.subarray(HEADER_BYTES));
+      call.sendMessageWithContext({ callback }, messages.subarray(GRPC_FRAME_HEADER_BYTES));
     }
   }
 

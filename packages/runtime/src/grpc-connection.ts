@@ -15,25 +15,25 @@ import type { Socket } from 'node:net';
 import { Channel as GrpcChannel, connectivityState } from '@grpc/grpc-js';
 import type { HostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
-import { credentialsWith, withoutRetryBuffer } from './grpc-internals.ts';
+import { grpcCredentialsWithSocketHook, withoutGrpcRetryBuffer } from './grpc-internals.ts';
 import {
   CHANNEL_OPTIONS,
   CONNECT_TIMEOUT_MS,
   KEEPALIVE_INTERVAL_MS,
   REDIAL_MS,
-  RESET_TIMEOUT_MS,
-  SILENCE_MS,
+  HTTP2_STREAM_RESET_TIMEOUT_MS,
+  GRPC_SILENCE_CHECK_MS,
 } from './grpc-options.ts';
-import { CallWatchdog } from './grpc-watchdog.ts';
-import type { CallLimit } from './grpc-watchdog.ts';
-import { addressesOf, lastAddressesOf, probe } from './host-addresses.ts';
+import { GrpcCallWatchdog } from './grpc-watchdog.ts';
+import type { GrpcCallLimit } from './grpc-watchdog.ts';
+import { resolveIpAddresses, lastResolvedIpAddresses, probeTcpAddress } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 const { READY, TRANSIENT_FAILURE } = connectivityState;
 /** How long to keep asking DNS for a peer's new IP address, if DNS keeps returning the old one. */
 const STALE_DNS_MS_MAX = 10 * 60_000;
 
-export interface ConnectionOptions {
+export interface GrpcConnectionOptions {
   /** The `user-agent` header of the calls. Brokers log it when a call fails. */
   readonly userAgent?: string;
   /** Time limit for connecting, with TLS. Default: 5,000. */
@@ -41,7 +41,7 @@ export interface ConnectionOptions {
   /** Performs the TLS handshake. Default: the connection uses plaintext. */
   readonly tls?: TlsConnect | undefined;
   /** Reports that calls have been queued for a while, at the peer's limit of concurrent calls per connection. */
-  readonly onCallLimit?: (address: string, facts: CallLimit) => void;
+  readonly onCallLimit?: (address: string, facts: GrpcCallLimit) => void;
 }
 
 /** A call that waits for the connection, or runs on it. */
@@ -61,7 +61,7 @@ export class GrpcConnection {
   confirmedNode: string | undefined;
   readonly #address: string;
   readonly #peer: HostPort;
-  readonly #options: ConnectionOptions;
+  readonly #options: GrpcConnectionOptions;
   readonly #calls: Set<Call> = new Set();
   readonly #sockets: Set<Socket> = new Set();
   readonly #connectTimer: NodeJS.Timeout;
@@ -73,13 +73,13 @@ export class GrpcConnection {
   #isResolving = false;
   #attempts: Attempt[] = [];
   #connected: Attempt | undefined;
-  #watchdog: CallWatchdog | undefined;
-  #probeMs: number = SILENCE_MS;
+  #watchdog: GrpcCallWatchdog | undefined;
+  #probeMs: number = GRPC_SILENCE_CHECK_MS;
   /** The start time of the most recent call. It is reset to undefined whenever the peer sends anything. */
   #unansweredSinceMs: number | undefined;
   #ended = false;
 
-  constructor(address: string, peer: HostPort, options: ConnectionOptions) {
+  constructor(address: string, peer: HostPort, options: GrpcConnectionOptions) {
     this.#address = address;
     this.#peer = peer;
     this.#options = options;
@@ -104,15 +104,17 @@ export class GrpcConnection {
   async checkAddress(): Promise<void> {
     const nowMs = performance.now();
     if (this.#ended || this.#connected === undefined || nowMs < this.#nextCheckMs) return;
-    this.#nextCheckMs = nowMs + SILENCE_MS;
+    this.#nextCheckMs = nowMs + GRPC_SILENCE_CHECK_MS;
     const { ip, startMs } = this.#connected;
-    const ips = (await addressesOf(this.#peer.host)) ?? [];
+    const ips = (await resolveIpAddresses(this.#peer.host)) ?? [];
     if (ips.includes(ip)) {
       if (nowMs - startMs > STALE_DNS_MS_MAX) this.#nextCheckMs = Infinity;
       return;
     }
     // Drop the connection only if one of the new IPs is reachable: this DNS answer may be stale.
-    const probes = ips.map((host) => probe({ host, port: this.#peer.port }, this.#probeMs));
+    const probes = ips.map((host) =>
+      probeTcpAddress({ host, port: this.#peer.port }, this.#probeMs),
+    );
     if ((await Promise.all(probes)).includes('accepted'))
       this.#fail(`the connection to ${this.#address} broke: the name no longer leads to ${ip}`);
   }
@@ -162,7 +164,7 @@ export class GrpcConnection {
   #release(): void {
     this.#watchdog?.stop();
     for (const socket of this.#sockets)
-      setTimeout(() => socket.destroy(), RESET_TIMEOUT_MS).unref();
+      setTimeout(() => socket.destroy(), HTTP2_STREAM_RESET_TIMEOUT_MS).unref();
     this.#sockets.clear();
   }
 
@@ -175,7 +177,7 @@ export class GrpcConnection {
     if (this.#isResolving) this.#useLastIps();
     if (this.#dialNext() || this.#isResolving) return;
     this.#isResolving = true;
-    const ips = await addressesOf(this.#peer.host);
+    const ips = await resolveIpAddresses(this.#peer.host);
     this.#isResolving = false;
     if (this.#ended || this.#connected !== undefined) return;
     if (ips === undefined) this.#useLastIps();
@@ -185,7 +187,7 @@ export class GrpcConnection {
   }
 
   #useLastIps(): void {
-    if (this.#ips.length === 0) this.#ips = lastAddressesOf(this.#peer.host);
+    if (this.#ips.length === 0) this.#ips = lastResolvedIpAddresses(this.#peer.host);
   }
 
   /** Dials an untried address, if there is one. IPv4 and IPv6 take turns, as one may be broken. */
@@ -206,7 +208,7 @@ export class GrpcConnection {
     const { host, port } = this.#peer;
     const named = userAgent !== undefined && { 'grpc.primary_user_agent': userAgent };
     const options = { ...CHANNEL_OPTIONS, ...named, 'grpc.default_authority': this.#address };
-    const security = credentialsWith(tls !== undefined, async (plain) => {
+    const security = grpcCredentialsWithSocketHook(tls !== undefined, async (plain) => {
       const socket = tls === undefined ? plain : await tls(plain, host);
       this.#sockets.add(socket);
       return socket.once('close', () => this.#sockets.delete(socket));
@@ -216,7 +218,7 @@ export class GrpcConnection {
       security,
       options,
     );
-    withoutRetryBuffer(channel);
+    withoutGrpcRetryBuffer(channel);
     return channel;
   }
 
@@ -249,8 +251,8 @@ export class GrpcConnection {
     }
   }
 
-  #watch(ip: string): CallWatchdog {
-    return new CallWatchdog({
+  #watch(ip: string): GrpcCallWatchdog {
+    return new GrpcCallWatchdog({
       calls: () => this.#calls.size,
       isPeerAlive: () => connects(this.#openChannel(ip)),
       onDead: (why) => this.#fail(`the connection to ${this.#address} broke: ${why}`),
@@ -272,7 +274,10 @@ export class GrpcConnection {
 
   #watchSilence(ip: string): void {
     if (ip === this.#peer.host) return;
-    this.#silenceTimer ??= setTimeout(() => void this.#checkSilence(ip), SILENCE_MS).unref();
+    this.#silenceTimer ??= setTimeout(
+      () => void this.#checkSilence(ip),
+      GRPC_SILENCE_CHECK_MS,
+    ).unref();
   }
 
   /** Whether the last call began less than a keepalive interval ago, and the peer has sent nothing since. */
@@ -295,9 +300,9 @@ export class GrpcConnection {
    * are required, because DNS may list only some of a load balancer's working addresses at a time.
    */
   async #hasMovedFrom(ip: string): Promise<boolean> {
-    const ips = (await addressesOf(this.#peer.host)) ?? [];
+    const ips = (await resolveIpAddresses(this.#peer.host)) ?? [];
     if (ips.length === 0 || ips.includes(ip) || !this.#isSilent()) return false;
-    return (await probe({ host: ip, port: this.#peer.port }, this.#probeMs)) === 'silent';
+    return (await probeTcpAddress({ host: ip, port: this.#peer.port }, this.#probeMs)) === 'silent';
   }
 }
 

@@ -2,10 +2,15 @@
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import { parseHostPort } from '@relevo/base/host-port';
 import type { HostPort } from '@relevo/base/host-port';
-import type { Channel, ExpectedCluster, ProbeResult, Transport } from '@relevo/base/ports';
+import type {
+  Channel,
+  ExpectedClusterIdLookup,
+  ConnectionProbeResult,
+  Transport,
+} from '@relevo/base/ports';
 import { GrpcClientChannel } from './grpc-channel.ts';
 import type { DialOptions } from './grpc-channel.ts';
-import { probe } from './host-addresses.ts';
+import { probeTcpAddress } from './host-addresses.ts';
 
 export class GrpcDialer implements Pick<Transport, 'dial' | 'probe'> {
   readonly #options: DialOptions;
@@ -16,12 +21,12 @@ export class GrpcDialer implements Pick<Transport, 'dial' | 'probe'> {
     if (process.env['GRPC_VERBOSITY'] === undefined) setLogVerbosity(logVerbosity.NONE);
   }
 
-  dial(address: string, expected?: ExpectedCluster): Channel {
+  dial(address: string, expected?: ExpectedClusterIdLookup): Channel {
     return new GrpcClientChannel(address, splitAddress(address), this.#options, expected);
   }
 
-  probe(address: string, timeoutMs: number): Promise<ProbeResult> {
-    return probe(splitAddress(address), timeoutMs);
+  probe(address: string, timeoutMs: number): Promise<ConnectionProbeResult> {
+    return probeTcpAddress(splitAddress(address), timeoutMs);
   }
 }
 

@@ -1,33 +1,33 @@
 import type { Codec } from '@relevo/base/ports';
 import { asBuffer } from './as-buffer.ts';
-import { memory } from './memory.ts';
+import { sharedBufferPool } from './memory.ts';
 
 /** gRPC puts a flag for compression and the length in front of each message. */
-export const HEADER_BYTES = 5;
+export const GRPC_FRAME_HEADER_BYTES = 5;
 
 /** An encoded gRPC message with its 5-byte header, in a buffer that goes back to a pool after sending. */
-export class Frame {
+export class PooledGrpcFrame {
   /** The size of the message, without gRPC's header. */
   readonly length: number;
   readonly #bytes: Buffer;
 
   private constructor(bytes: Buffer) {
     this.#bytes = bytes;
-    this.length = bytes.length - HEADER_BYTES;
+    this.length = bytes.length - GRPC_FRAME_HEADER_BYTES;
   }
 
-  static encode<Message>(codec: Codec<Message>, message: Message): Frame {
+  static encode<Message>(codec: Codec<Message>, message: Message): PooledGrpcFrame {
     let bytes: Buffer | undefined;
     const encoded = codec.encode(message, (length) => {
-      bytes = asBuffer(memory.acquire(HEADER_BYTES + length));
-      return bytes.subarray(HEADER_BYTES);
+      bytes = asBuffer(sharedBufferPool.acquire(GRPC_FRAME_HEADER_BYTES + length));
+      return bytes.subarray(GRPC_FRAME_HEADER_BYTES);
     });
     if (bytes === undefined) {
       // The codec returned existing bytes instead of asking for a buffer, so copy them.
-      bytes = asBuffer(memory.acquire(HEADER_BYTES + encoded.length));
-      bytes.set(encoded, HEADER_BYTES);
+      bytes = asBuffer(sharedBufferPool.acquire(GRPC_FRAME_HEADER_BYTES + encoded.length));
+      bytes.set(encoded, GRPC_FRAME_HEADER_BYTES);
     }
-    return new Frame(bytes);
+    return new PooledGrpcFrame(bytes);
   }
 
   /** The message with gRPC's header in front, which gives its length and marks it as uncompressed. */
@@ -39,6 +39,6 @@ export class Frame {
 
   /** Returns the frame's buffer to the pool. Call it only after the message was sent. */
   release(): void {
-    memory.release(this.#bytes);
+    sharedBufferPool.release(this.#bytes);
   }
 }

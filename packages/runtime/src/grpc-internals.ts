@@ -29,7 +29,7 @@ export function widenStreamWindows(server: Server, windowBytes: number): void {
  * every message through a buffer for retries, which sends the next one only when the last one has been written. That takes
  * a turn of the event loop, so a busy process could send just one message per turn and stream.
  */
-export function withoutRetryBuffer(channel: Channel): void {
+export function withoutGrpcRetryBuffer(channel: Channel): void {
   const { internalChannel } = channel as unknown as { internalChannel?: CallFactory };
   assert(
     typeof internalChannel?.createRetryingCall === 'function' &&
@@ -43,7 +43,7 @@ export function withoutRetryBuffer(channel: Channel): void {
  * Creates gRPC credentials that pass each new socket through `prepare`, which does the TLS handshake if `isSecure`.
  * The built-in credentials of grpc-js hide the socket, lack some TLS options, and their certificates cannot be replaced.
  */
-export function credentialsWith(
+export function grpcCredentialsWithSocketHook(
   isSecure: boolean,
   prepare: (socket: Socket) => Promise<Socket>,
 ): ChannelCredentials {
@@ -102,20 +102,20 @@ export function http2StreamOf(call: object): Http2Stream {
   return http2Stream;
 }
 
-export function replaceDecoder(call: object, decoder: Decoder): void {
+export function replaceGrpcCallDecoder(call: object, decoder: Decoder): void {
   wireOf(call).decoder = decoder;
 }
 
 /** Writes already framed gRPC messages to a client's call, bypassing the upper layers of grpc-js. */
-export type DirectWriter = (messages: Buffer, done: () => void) => void;
+export type GrpcDirectWriter = (messages: Buffer, done: () => void) => void;
 
-export function directWriterOf(call: object): DirectWriter {
+export function grpcDirectWriterOf(call: object): GrpcDirectWriter {
   const wire = wireOf(call);
   return (messages, callback) => wire.sendMessageWithContext({ callback }, messages);
 }
 
 /** Calls `onSession` and `onSocket` for each new connection of a bound server. */
-export function watchConnections(
+export function watchGrpcServerConnections(
   server: Server,
   onSession: (session: ServerHttp2Session) => void,
   onSocket: (socket: Socket) => void,

@@ -17,12 +17,12 @@ import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import { ANONYMOUS, RpcError } from '@relevo/base/ports';
 import type {
-  Audience,
+  RpcAudience,
   Listener,
   Logger,
   Origin,
   CallContext,
-  QueueLimit,
+  SendQueueLimit,
   Route,
   ServerStreamHandler,
   StreamEvents,
@@ -33,29 +33,29 @@ import type { ConnectionLimiter } from './client-limits.ts';
 import { AcceptedConnection } from './grpc-accepted.ts';
 import {
   http2StreamOf,
-  watchConnections,
+  watchGrpcServerConnections,
   widenStreamWindows,
   disableMessageFraming,
 } from './grpc-internals.ts';
 import {
-  CANCEL_FLUSH_MS,
+  GRPC_CANCEL_FLUSH_MS,
   LARGE_MESSAGE_BYTES,
-  MESSAGE_BYTES_MAX,
-  RESET_TIMEOUT_MS,
-  SERVER_OPTIONS,
-  WINDOW_BYTES,
-  NODE_HEADER,
+  GRPC_MESSAGE_BYTES_MAX,
+  HTTP2_STREAM_RESET_TIMEOUT_MS,
+  GRPC_SERVER_OPTIONS,
+  HTTP2_WINDOW_BYTES,
+  GRPC_TARGET_NODE_HEADER,
 } from './grpc-options.ts';
-import { isExpectedFailure, toGrpcStatus, toRpcError } from './grpc-status.ts';
+import { isExpectedRpcFailure, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { RequestMemoryPool } from './request-memory-pool.ts';
 import type { LargeMessage } from './request-memory-pool.ts';
 import { cannotListen } from './listen-error.ts';
-import { hostOf } from './proxy-header.ts';
+import { normalizeIpAddress } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
 import { createThreadBudget } from './thread-budget.ts';
 
-export interface ListenOptions {
+export interface GrpcListenOptions {
   /** host:port; port 0 uses any free port. */
   readonly address: string;
   readonly routes: readonly Route[];
@@ -94,7 +94,7 @@ export class GrpcListener implements Listener {
    */
   readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
   /** Clients and cluster nodes have separate budgets of event-loop time, so that nodes never wait for clients. */
-  readonly #budgets: Readonly<Record<Audience, ThreadBudget>>;
+  readonly #budgets: Readonly<Record<RpcAudience, ThreadBudget>>;
   readonly #shared: SharedPort | undefined;
   #address: string;
   /** Stops taking new connections from a shared port. It does nothing if grpc-js has bound the port. */
@@ -102,7 +102,7 @@ export class GrpcListener implements Listener {
   #closed: Promise<void> | undefined;
 
   /** Rejects with an Error that names the address if it cannot be used. */
-  static async open(options: ListenOptions): Promise<GrpcListener> {
+  static async open(options: GrpcListenOptions): Promise<GrpcListener> {
     const listener = new GrpcListener(options);
     await listener.#bind();
     return listener;
@@ -116,7 +116,7 @@ export class GrpcListener implements Listener {
     logger,
     shared,
     threadBudget,
-  }: ListenOptions) {
+  }: GrpcListenOptions) {
     this.#budgets = { client: threadBudget, cluster: createThreadBudget() };
     this.#shared = shared;
     this.#name = name;
@@ -126,7 +126,7 @@ export class GrpcListener implements Listener {
     this.#logger = logger;
     this.#announced = clients.callsPerConnection;
     this.#server = new Server({
-      ...SERVER_OPTIONS,
+      ...GRPC_SERVER_OPTIONS,
       'grpc.max_concurrent_streams': this.#announced,
       interceptors: [(method, call) => this.#intercept(method.path, call)],
     });
@@ -153,11 +153,11 @@ export class GrpcListener implements Listener {
   }
 
   async #bind(): Promise<void> {
-    widenStreamWindows(this.#server, WINDOW_BYTES);
+    widenStreamWindows(this.#server, HTTP2_WINDOW_BYTES);
     const asked = this.#address;
     const credentials = ServerCredentials.createInsecure();
     const watch = (): void =>
-      watchConnections(
+      watchGrpcServerConnections(
         this.#server,
         (session) => this.#onSession(session),
         (socket) => this.#onSocket(socket),
@@ -185,13 +185,13 @@ export class GrpcListener implements Listener {
   }
 
   #onSession(session: ServerHttp2Session): void {
-    const origin = this.#injected ?? { host: hostOf(session.socket.remoteAddress) };
+    const origin = this.#injected ?? { host: normalizeIpAddress(session.socket.remoteAddress) };
     const peer = peerOf(session.socket);
     const disconnect = (): void => this.#disconnect(peer);
     const options = { origin, clients: this.#clients, announced: this.#announced, disconnect };
     this.#accepted.set(session, new AcceptedConnection(session, options));
     session.once('close', () => this.#accepted.delete(session));
-    session.setLocalWindowSize(WINDOW_BYTES);
+    session.setLocalWindowSize(HTTP2_WINDOW_BYTES);
     // Ignore session errors, such as invalid HTTP/2 data. They end only this one connection.
     session.on('error', () => undefined);
   }
@@ -215,7 +215,7 @@ export class GrpcListener implements Listener {
       const connection = this.#accepted.get(http2StreamOf(call).session);
       const context: CallContext = {
         address,
-        origin: connection?.origin ?? { host: hostOf() },
+        origin: connection?.origin ?? { host: normalizeIpAddress() },
         authority: call.getHost(),
         listener: this.#name,
         principal: ANONYMOUS,
@@ -251,7 +251,7 @@ export class GrpcListener implements Listener {
       const error = new RpcError('UNAVAILABLE', `${this.#address} is shutting down`);
       for (const call of [...this.#calls]) call.cancel(error);
       // Force the connections shut soon: a graceful close waits for the peer, which may be frozen.
-      cutting = setTimeout(() => this.#cut(), CANCEL_FLUSH_MS);
+      cutting = setTimeout(() => this.#cut(), GRPC_CANCEL_FLUSH_MS);
     };
     const cancelling = setTimeout(cancel, graceMs);
     await this.#shutdown();
@@ -324,7 +324,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #requestName: string;
   /** True until the `ThreadBudget` gives this call the event-loop time to start. */
   #isNew = true;
-  #queueLimit: QueueLimit | undefined;
+  #queueLimit: SendQueueLimit | undefined;
   #context: CallContext;
   /** For methods that take a single request message: whether that message has arrived. */
   #requested = false;
@@ -359,8 +359,8 @@ class ServerCall extends GrpcStream<unknown, unknown> {
         const header = (name: string): string | undefined => metadata.get(name)[0]?.toString();
         this.#userAgent = header('user-agent');
         const { node } = this.#route;
-        if (node !== undefined && node === header(NODE_HEADER))
-          this.#call.sendMetadata(Metadata.fromHttp2Headers({ [NODE_HEADER]: node }));
+        if (node !== undefined && node === header(GRPC_TARGET_NODE_HEADER))
+          this.#call.sendMetadata(Metadata.fromHttp2Headers({ [GRPC_TARGET_NODE_HEADER]: node }));
         const told = {
           authorization: header('authorization'),
           clientId: header('client-id'),
@@ -398,7 +398,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     return this.#turnstile({ principal, clientId, host: origin.host }, request);
   }
 
-  limitQueue(limit: QueueLimit): void {
+  limitQueue(limit: SendQueueLimit): void {
     this.#queueLimit = limit;
     http2StreamOf(this.#call).once('close', () => limit.onChange(0, this.#reset));
   }
@@ -415,7 +415,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   /** Resets the stream of a slow reader. Clients report REFUSED_STREAM as UNAVAILABLE, so they retry. */
   readonly #reset = (): void => {
     const stream = http2StreamOf(this.#call);
-    const timer = setTimeout(this.#disconnect, RESET_TIMEOUT_MS).unref();
+    const timer = setTimeout(this.#disconnect, HTTP2_STREAM_RESET_TIMEOUT_MS).unref();
     stream.once('close', () => clearTimeout(timer));
     this.finish(new RpcError('UNAVAILABLE', `${this.#context.address} reads too slowly`));
     stream.close(constants.NGHTTP2_REFUSED_STREAM);
@@ -424,7 +424,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   #takeTurns(arrivals: RequestMemoryPool): void {
     const stream = http2StreamOf(this.#call);
     // This limits the size on the wire. grpc-js has its own limit for the size after decompression.
-    const reader = this.readFrom(this.#call, this.#route.requestBytesMax ?? MESSAGE_BYTES_MAX);
+    const reader = this.readFrom(this.#call, this.#route.requestBytesMax ?? GRPC_MESSAGE_BYTES_MAX);
     stream.on('data', () => {
       const bytes = reader.messageBytes;
       if (bytes <= LARGE_MESSAGE_BYTES) return;
@@ -530,7 +530,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   protected override handlerFailed(thrown: unknown): void {
-    if (!isExpectedFailure(thrown)) {
+    if (!isExpectedRpcFailure(thrown)) {
       this.#logger.error('rpc handler failed', {
         method: this.#route.method.path,
         peer: this.#context.address,

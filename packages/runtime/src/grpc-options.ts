@@ -3,15 +3,15 @@ import type { ChannelOptions } from '@grpc/grpc-js';
 import { LEGACY_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 
 /** Maximum size of a message. */
-export const MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
+export const GRPC_MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
 /** Messages above this size must reserve memory in the `RequestMemoryPool` before a server reads them. */
 export const LARGE_MESSAGE_BYTES: number = 8 * 1024 * 1024;
 /** `send` returns false when more than this is queued on a stream. */
-export const STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
+export const GRPC_STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;
 /** HTTP/2 flow-control window, per stream and per connection. */
-export const WINDOW_BYTES: number = 8 * 1024 * 1024;
+export const HTTP2_WINDOW_BYTES: number = 8 * 1024 * 1024;
 /** Bytes per stream that are passed to gRPC at a time; more wait in our own queue. */
-export const WRITE_AHEAD_BYTES: number = 1024 * 1024;
+export const GRPC_STREAM_WRITE_BUFFER_BYTES: number = 1024 * 1024;
 /** Open calls and streams per connection between nodes; further ones wait at the caller. */
 export const CONCURRENT_CALLS_MAX = 1000;
 /** Time limit for connecting: the host may be down, or the process may hang. */
@@ -19,14 +19,14 @@ export const CONNECT_TIMEOUT_MS = 5000;
 /** While connecting to a peer, another of its IP addresses is tried, or DNS is asked again, at this interval. */
 export const REDIAL_MS = 250;
 /** While a call is unanswered, the connection checks this often whether the peer has a new IP address. */
-export const SILENCE_MS = 500;
+export const GRPC_SILENCE_CHECK_MS = 500;
 /** The interval of HTTP/2 pings, which detect half-open connections. Failover relies on faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
 /** If the reset of a stream cannot be sent within this time, the whole connection is closed. */
-export const RESET_TIMEOUT_MS = 1000;
+export const HTTP2_STREAM_RESET_TIMEOUT_MS = 1000;
 /** At shutdown, how long a server waits for the errors of cancelled calls to be sent before it disconnects. */
-export const CANCEL_FLUSH_MS = 250;
+export const GRPC_CANCEL_FLUSH_MS = 250;
 
 const COMMON: ChannelOptions = {
   'grpc.max_send_message_length': -1,
@@ -36,8 +36,8 @@ const COMMON: ChannelOptions = {
 
 export const CHANNEL_OPTIONS: ChannelOptions = {
   ...COMMON,
-  'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
-  'grpc-node.flow_control_window': WINDOW_BYTES,
+  'grpc.max_receive_message_length': GRPC_MESSAGE_BYTES_MAX,
+  'grpc-node.flow_control_window': HTTP2_WINDOW_BYTES,
   // Give each channel its own connection, and disable HTTP proxies and service-config lookups.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
@@ -51,7 +51,7 @@ export const CHANNEL_OPTIONS: ChannelOptions = {
   'grpc.max_reconnect_backoff_ms': REDIAL_MS,
 };
 
-export const SERVER_OPTIONS: ChannelOptions = {
+export const GRPC_SERVER_OPTIONS: ChannelOptions = {
   ...COMMON,
   // This option only limits the decompressed size of compressed messages. Uncompressed messages
   // bypass grpc-js's decoder, and `GrpcListener` applies a higher limit to them.
@@ -59,4 +59,4 @@ export const SERVER_OPTIONS: ChannelOptions = {
 };
 
 /** The header in which a caller names the node that it wants to reach. A server echoes it only if it is that one. */
-export const NODE_HEADER = 'relevo-node';
+export const GRPC_TARGET_NODE_HEADER = 'relevo-node';

@@ -3,7 +3,11 @@
  * grpc-js, which would close a healthy connection if this process is too busy to read the reply.
  */
 import type { Http2Session } from 'node:http2';
-import { KEEPALIVE_INTERVAL_MS, KEEPALIVE_TIMEOUT_MS, SILENCE_MS } from './grpc-options.ts';
+import {
+  KEEPALIVE_INTERVAL_MS,
+  KEEPALIVE_TIMEOUT_MS,
+  GRPC_SILENCE_CHECK_MS,
+} from './grpc-options.ts';
 
 interface PingEvents {
   onAnswer?(): void;
@@ -31,7 +35,7 @@ export class KeepalivePinger {
 
   /** Sends a ping now. `onAnswer` is called when this ping is acknowledged, and not for earlier ones. */
   send(onAnswer?: () => void): void {
-    if (!this.#isWaiting) this.#awaitReply(SILENCE_MS);
+    if (!this.#isWaiting) this.#awaitReply(GRPC_SILENCE_CHECK_MS);
     if (this.#session === undefined || this.#session.destroyed) return;
     this.#session.ping((error) => {
       if (error) return;
@@ -57,8 +61,8 @@ export class KeepalivePinger {
    */
   #awaitReply(silentMs: number): void {
     this.#isWaiting = true;
-    this.#after(SILENCE_MS, () => {
-      this.#awaitReply(silentMs + SILENCE_MS);
+    this.#after(GRPC_SILENCE_CHECK_MS, () => {
+      this.#awaitReply(silentMs + GRPC_SILENCE_CHECK_MS);
       if (silentMs >= KEEPALIVE_TIMEOUT_MS) this.#events.onSilence(silentMs);
     });
   }

@@ -2,11 +2,11 @@
  * Splits the bytes of a gRPC call into messages. It replaces the decoder of grpc-js, which copies
  * each message and pauses the stream while the message passes through several promises.
  */
-import { HEADER_BYTES } from './grpc-frame.ts';
+import { GRPC_FRAME_HEADER_BYTES } from './grpc-frame.ts';
 
 const NONE: readonly Buffer[] = [];
 
-export class MessageReader {
+export class GrpcMessageReader {
   /** The full size of the partly received message, or 0 if there is none. */
   messageBytes = 0;
   readonly #bytesMax: number;
@@ -44,16 +44,16 @@ export class MessageReader {
     let handedOver: Buffer[] | undefined;
     let at = 0;
     for (;;) {
-      const size = bytes.length - at < HEADER_BYTES ? 0 : bytes.readUInt32BE(at + 1);
+      const size = bytes.length - at < GRPC_FRAME_HEADER_BYTES ? 0 : bytes.readUInt32BE(at + 1);
       if (size > this.#bytesMax)
         throw new Error(`Received message larger than max (${size} vs ${this.#bytesMax})`);
       this.messageBytes = size;
-      this.#neededBytes = HEADER_BYTES + size;
+      this.#neededBytes = GRPC_FRAME_HEADER_BYTES + size;
       const end = at + this.#neededBytes;
       if (end > bytes.length) break;
       this.#isHandedOver ||= bytes[at] !== 0;
       if (this.#isHandedOver) (handedOver ??= []).push(bytes.subarray(at, end));
-      else this.#onMessage(bytes.subarray(at + HEADER_BYTES, end));
+      else this.#onMessage(bytes.subarray(at + GRPC_FRAME_HEADER_BYTES, end));
       at = end;
     }
     this.#piecesBytes = bytes.length - at;

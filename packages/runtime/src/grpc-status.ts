@@ -21,7 +21,7 @@ const TOO_LARGE = /^Received message larger than max/;
 const NO_FREE_STREAM = /^Bandwidth exhausted/;
 
 /** Whether this is an expected failure. Anything else that a handler throws is a bug. */
-export const isExpectedFailure = (thrown: unknown): boolean =>
+export const isExpectedRpcFailure = (thrown: unknown): boolean =>
   thrown instanceof RpcError || thrown instanceof ApiError;
 
 /** The error that the caller gets when a handler throws. */

@@ -8,16 +8,20 @@
 import type { Readable } from 'node:stream';
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
-import { StreamTimeBudget } from './stream-time-budget.ts';
-import { Frame } from './grpc-frame.ts';
-import { http2StreamOf, replaceDecoder } from './grpc-internals.ts';
-import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WRITE_AHEAD_BYTES } from './grpc-options.ts';
-import { MessageReader } from './grpc-reader.ts';
+import { RpcStreamTimeBudget } from './stream-time-budget.ts';
+import { PooledGrpcFrame } from './grpc-frame.ts';
+import { http2StreamOf, replaceGrpcCallDecoder } from './grpc-internals.ts';
+import {
+  GRPC_MESSAGE_BYTES_MAX,
+  GRPC_STREAM_QUEUE_BYTES,
+  GRPC_STREAM_WRITE_BUFFER_BYTES,
+} from './grpc-options.ts';
+import { GrpcMessageReader } from './grpc-reader.ts';
 
-export const tooLarge = (length: number): RpcError =>
+export const grpcMessageTooLargeError = (length: number): RpcError =>
   new RpcError(
     'RESOURCE_EXHAUSTED',
-    `cannot send a message of ${length} bytes: the limit is ${MESSAGE_BYTES_MAX}`,
+    `cannot send a message of ${length} bytes: the limit is ${GRPC_MESSAGE_BYTES_MAX}`,
   );
 
 export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
@@ -25,7 +29,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   readonly #decoder: Codec<In>;
   #events: StreamEvents<In> | undefined;
   /** Encoded messages that have not been passed to gRPC yet. */
-  readonly #queue: (Frame | undefined)[] = [];
+  readonly #queue: (PooledGrpcFrame | undefined)[] = [];
   #queueStart = 0;
   #queuedBytes = 0;
   /** The number of writes that were passed to gRPC and have not completed. */
@@ -39,7 +43,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   #paused = false;
   /** True while message delivery is suspended because the stream has used up its event-loop time. */
   #isDeliverySuspended = false;
-  readonly #allowance = new StreamTimeBudget(() => this.wake());
+  readonly #allowance = new RpcStreamTimeBudget(() => this.wake());
   #delivering = false;
   /** Received messages that have not been delivered yet, for example because we are paused. */
   #undelivered: Buffer[] = [];
@@ -82,7 +86,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   /** A hook that is called when the queue of outgoing messages grows or shrinks. */
   protected queueChanged(): void {}
   protected queueBytesMax(): number {
-    return STREAM_QUEUE_BYTES;
+    return GRPC_STREAM_QUEUE_BYTES;
   }
   /** Called once, after the stream has finished. */
   protected abstract onFinished(): void;
@@ -91,9 +95,9 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
 
   send(message: Out): boolean {
     if (this.#finished || this.#ending) return false;
-    const frame = Frame.encode(this.#encoder, message);
-    if (frame.length > MESSAGE_BYTES_MAX) {
-      this.cancel(tooLarge(frame.length));
+    const frame = PooledGrpcFrame.encode(this.#encoder, message);
+    if (frame.length > GRPC_MESSAGE_BYTES_MAX) {
+      this.cancel(grpcMessageTooLargeError(frame.length));
       return false;
     }
     this.sendFrame(frame);
@@ -149,17 +153,17 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   }
 
   /** Reads a call's messages with our own decoder instead of grpc-js's. Call it before any data arrives. */
-  protected readFrom(call: object, bytesMax: number): MessageReader {
-    const reader = new MessageReader(bytesMax, (message) => {
+  protected readFrom(call: object, bytesMax: number): GrpcMessageReader {
+    const reader = new GrpcMessageReader(bytesMax, (message) => {
       if (!this.#finished) this.#undelivered.push(message);
     });
-    replaceDecoder(call, reader);
+    replaceGrpcCallDecoder(call, reader);
     this.#source = http2StreamOf(call);
     this.#source.on('data', () => this.#deliver());
     return reader;
   }
 
-  protected sendFrame(frame: Frame): void {
+  protected sendFrame(frame: PooledGrpcFrame): void {
     this.#queue.push(frame);
     this.#queuedBytes += frame.length;
     if (this.#isFlushDue) return;
@@ -263,7 +267,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   readonly #flush = (): void => {
     this.#isFlushDue = false;
     const isConnected = this.isConnected();
-    while (isConnected ? this.#writingBytes < WRITE_AHEAD_BYTES : this.#writes === 0) {
+    while (isConnected ? this.#writingBytes < GRPC_STREAM_WRITE_BUFFER_BYTES : this.#writes === 0) {
       const first = this.#queue[this.#queueStart];
       if (first === undefined) break;
       // Clear the slot, so that the message can be garbage-collected once it is sent.
@@ -294,7 +298,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     }
   };
 
-  #written(first: Frame, bytes: number): void {
+  #written(first: PooledGrpcFrame, bytes: number): void {
     first.release();
     if (this.#finished) return;
     this.#writes--;

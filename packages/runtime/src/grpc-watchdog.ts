@@ -8,7 +8,7 @@
  */
 import type { Http2Session } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SILENCE_MS } from './grpc-options.ts';
+import { GRPC_SILENCE_CHECK_MS } from './grpc-options.ts';
 import { KeepalivePinger } from './grpc-pings.ts';
 
 /** A longer gap between two checks means that the process was frozen or blocked. */
@@ -19,7 +19,7 @@ const HEAD_START_MS = 300;
 const CHECKS_AT_LIMIT = 3;
 const REPORT_GROWTH = 10;
 
-export interface CallLimit {
+export interface GrpcCallLimit {
   readonly limit: number;
   readonly waiting: number;
 }
@@ -29,10 +29,10 @@ interface Watched {
   /** Whether the peer answers on a new connection. */
   isPeerAlive(): Promise<boolean>;
   onDead(why: string): void;
-  onCallLimit(facts: CallLimit): void;
+  onCallLimit(facts: GrpcCallLimit): void;
 }
 
-export class CallWatchdog {
+export class GrpcCallWatchdog {
   readonly #watched: Watched;
   readonly #pings: KeepalivePinger;
   readonly #timer: NodeJS.Timeout;
@@ -48,7 +48,7 @@ export class CallWatchdog {
     this.#pings = new KeepalivePinger({
       onSilence: (silentMs) => this.#giveUp(`no answer to a ping for ${silentMs} ms`),
     });
-    this.#timer = setInterval(() => this.#check(), SILENCE_MS).unref();
+    this.#timer = setInterval(() => this.#check(), GRPC_SILENCE_CHECK_MS).unref();
   }
 
   use(session: Http2Session | undefined): void {

@@ -2,7 +2,7 @@
 import dns from 'node:dns';
 import { connect, isIP } from 'node:net';
 import type { HostPort } from '@relevo/base/host-port';
-import type { ProbeResult } from '@relevo/base/ports';
+import type { ConnectionProbeResult } from '@relevo/base/ports';
 import { networkInterfaces } from 'node:os';
 
 /** Running DNS lookups by host. Callers share them, because each blocks a pool thread that disk I/O needs too. */
@@ -12,10 +12,10 @@ const answers = new Map<string, readonly string[]>();
 const ANSWERS_MAX = 1000;
 
 /** The IP addresses that a name last had. They stand in while DNS fails or is slow. */
-export const lastAddressesOf = (host: string): readonly string[] => answers.get(host) ?? [];
+export const lastResolvedIpAddresses = (host: string): readonly string[] => answers.get(host) ?? [];
 
 /** The IP addresses that a name has now. Empty if it is unknown, undefined if DNS does not work. */
-export function addressesOf(host: string): Promise<readonly string[] | undefined> {
+export function resolveIpAddresses(host: string): Promise<readonly string[] | undefined> {
   if (isIP(host) !== 0) return Promise.resolve([host]);
   const lookup =
     lookups.get(host) ??
@@ -63,7 +63,10 @@ export function ownAddresses(): readonly string[] | undefined {
 }
 
 /** Opens a TCP connection, and closes it at once. */
-export function probe({ host, port }: HostPort, timeoutMs: number): Promise<ProbeResult> {
+export function probeTcpAddress(
+  { host, port }: HostPort,
+  timeoutMs: number,
+): Promise<ConnectionProbeResult> {
   return new Promise((resolve) => {
     const socket = connect({ host, port });
     let resolved = isIP(host) !== 0;
@@ -71,7 +74,7 @@ export function probe({ host, port }: HostPort, timeoutMs: number): Promise<Prob
     // Give up only after a `setImmediate`, so that Node.js polls the socket once more. It may have
     // connected while the event loop was blocked.
     const timer = setTimeout(() => setImmediate(giveUp), timeoutMs);
-    const settle = (result: ProbeResult): void => {
+    const settle = (result: ConnectionProbeResult): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(result);
@@ -85,7 +88,7 @@ export function probe({ host, port }: HostPort, timeoutMs: number): Promise<Prob
 }
 
 /** Only a refused connection proves that nobody listens; an unreachable host may be alive. */
-const PROBE_ERRORS: Readonly<Record<string, ProbeResult>> = {
+const PROBE_ERRORS: Readonly<Record<string, ConnectionProbeResult>> = {
   ECONNREFUSED: 'refused',
   ENOTFOUND: 'unknown',
   EAI_AGAIN: 'unknown',

@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import type { ErrorCode } from '@relevo/base/errors';
 
 /** The size limit for a request's URL and headers. It is high, as a read cursor has an offset for each partition. */
-export const HEADER_BYTES_MAX: number = 64 * 1024;
+export const HTTP_HEADER_BYTES_MAX: number = 64 * 1024;
 /** How long a refused client may go on sending. Closing at once would reset the connection, and lose the response. */
 const LINGER_MS = 2_000;
 const PROBLEM_TYPE = 'application/problem+json';
@@ -20,7 +20,7 @@ interface ClientError {
 }
 
 /** Answers a request with a problem, and closes its connection. */
-export function rejectRequest(response: ServerResponse, ...refusal: Refusal): void {
+export function rejectHttpRequest(response: ServerResponse, ...refusal: Refusal): void {
   const [status] = refusal;
   if (status === 503) response.setHeader('retry-after', '1');
   response.statusCode = status;
@@ -48,7 +48,10 @@ export function rejectUnparsableRequest(error: ClientError, socket: Socket): voi
 
 function refusalOf({ code, reason, rawPacket }: ClientError): Refusal {
   if (code === 'HPE_HEADER_OVERFLOW')
-    return [431, `the URL and the headers have more than ${HEADER_BYTES_MAX} bytes: send less`];
+    return [
+      431,
+      `the URL and the headers have more than ${HTTP_HEADER_BYTES_MAX} bytes: send less`,
+    ];
   const start = Buffer.isBuffer(rawPacket) ? rawPacket.toString('utf8', 0, 1_000) : '';
   const [, url = ''] = /^[A-Z]+ (.*) HTTP\/1\.[01]\r/.exec(start) ?? [];
   const encoded = url.replaceAll(/[^!-~]+/g, encodeURIComponent);

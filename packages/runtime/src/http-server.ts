@@ -5,9 +5,13 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Origin } from '@relevo/base/ports';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ConnectionLimiter } from './client-limits.ts';
-import { HEADER_BYTES_MAX, rejectRequest, rejectUnparsableRequest } from './http-refusals.ts';
+import {
+  HTTP_HEADER_BYTES_MAX,
+  rejectHttpRequest,
+  rejectUnparsableRequest,
+} from './http-refusals.ts';
 import type { PromMetrics } from './metrics.ts';
-import { hostOf } from './proxy-header.ts';
+import { normalizeIpAddress } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
 
 type Handler = (request: IncomingMessage, response: ServerResponse, origin: Origin) => void;
@@ -53,24 +57,24 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const { fastify } = await import('fastify');
   const origins = new WeakMap<Socket, Origin>();
   const originOf = (socket: Socket): Origin =>
-    origins.get(socket) ?? { host: hostOf(socket.remoteAddress) };
+    origins.get(socket) ?? { host: normalizeIpAddress(socket.remoteAddress) };
   const passOn = options.others ? passingOn(options.others, originOf, options.clients) : noRoute;
   const app = fastify({
     logger: false,
     forceCloseConnections: true,
     requestTimeout: SILENCE_MS,
     // Node.js and fastify would refuse these requests without naming the cause.
-    http: { maxHeaderSize: HEADER_BYTES_MAX, requireHostHeader: false },
+    http: { maxHeaderSize: HTTP_HEADER_BYTES_MAX, requireHostHeader: false },
     return503OnClosing: false,
     clientErrorHandler: rejectUnparsableRequest,
     frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply),
   });
   app.server.on('checkExpectation', (_, response) =>
-    rejectRequest(response, 417, 'the header Expect can only be 100-continue: leave it out'),
+    rejectHttpRequest(response, 417, 'the header Expect can only be 100-continue: leave it out'),
   );
   app.addHook('onRequest', ({ is404, raw }, reply, next) => {
     if (raw.httpVersion === '1.1' && raw.headers.host === undefined)
-      return rejectRequest(reply.hijack().raw, 400, 'HTTP/1.1 needs the header Host: add it');
+      return rejectHttpRequest(reply.hijack().raw, 400, 'HTTP/1.1 needs the header Host: add it');
     return is404 ? passOn(reply) : next();
   });
   const refusalOf = async ({ socket, headers }: FastifyRequest): Promise<unknown> =>
@@ -147,12 +151,12 @@ function passingOn(
     // An EventSource gives up after any error status, but reconnects after a broken connection.
     if (refusal !== undefined && request.headers.accept === 'text/event-stream')
       return void request.socket.destroy();
-    if (refusal !== undefined) return rejectRequest(raw, 503, refusal.message, refusal.code);
+    if (refusal !== undefined) return rejectHttpRequest(raw, 503, refusal.message, refusal.code);
     request.socket.setTimeout(SILENCE_MS);
     (handler ??= create()).then(
       (handle) => handle(request.raw, raw, originOf(request.socket)),
       (error: unknown) =>
-        rejectRequest(
+        rejectHttpRequest(
           raw,
           500,
           `the HTTP API cannot be loaded: ${messageOf(error)}`,
@@ -165,7 +169,7 @@ function passingOn(
 function noRoute(reply: FastifyReply): void {
   const detail =
     'this port serves only GET /metrics, /healthz and /readyz: for the HTTP API, use a broker that has http.api=true';
-  rejectRequest(reply.hijack().raw, 404, detail, 'RESOURCE_NOT_FOUND');
+  rejectHttpRequest(reply.hijack().raw, 404, detail, 'RESOURCE_NOT_FOUND');
 }
 
 function statusOf(refusal: unknown): number {

@@ -3,7 +3,7 @@
  * frame's decompressed size without decompressing it. See lz4 Frame Format 1.6.1 and Block Format.
  */
 import { setImmediate } from 'node:timers/promises';
-import { malformed } from '@relevo/record/compression';
+import { malformedCompressionError } from '@relevo/record/compression';
 import type { CompressedStreamProblem } from '@relevo/record/compression';
 import { xxh32 } from './xxh32.ts';
 
@@ -35,7 +35,7 @@ export function readLz4Frame(
   onProblem?: (problem: CompressedStreamProblem) => void,
 ): Lz4Frame {
   if (bytes.length < 7 || bytes.readUInt32LE(0) !== MAGIC) {
-    throw malformed('lz4', 'invalid frame header');
+    throw malformedCompressionError('lz4', 'invalid frame header');
   }
   const ifSet = (flag: number, length: number): number =>
     (bytes.readUInt8(4) & flag) === 0 ? 0 : length;
@@ -45,12 +45,12 @@ export function readLz4Frame(
   let kept = at;
   let size = 0;
   for (let length = -1; length !== 0;) {
-    if (bytes.length - at < 4) throw malformed('lz4', 'truncated frame');
+    if (bytes.length - at < 4) throw malformedCompressionError('lz4', 'truncated frame');
     const word = bytes.readUInt32LE(at);
     length = word & ~UNCOMPRESSED_BIT;
     // An empty block is the end mark.
     const end = at + 4 + length + ifSet(length === 0 ? HAS_CHECKSUM : HAS_BLOCK_CHECKSUMS, 4);
-    if (end > bytes.length) throw malformed('lz4', 'truncated block');
+    if (end > bytes.length) throw malformedCompressionError('lz4', 'truncated block');
     const plain = word === length ? blockSize(bytes, at + 4, at + 4 + length, onProblem) : length;
     if (plain === 0 && word !== 0 && frame === bytes) frame = Buffer.from(bytes);
     if (plain > 0 || length === 0) {
@@ -91,7 +91,7 @@ export async function decodeLz4Frame({ frame, size }: Lz4Frame): Promise<Buffer>
   const [flags, sizeCode] = [frame.readUInt8(4), frame.readUInt8(5)];
   const has = (flag: number): boolean => (flags & flag) !== 0;
   const demand = (isRight: boolean, what: string): void => {
-    if (!isRight) throw malformed('lz4', `invalid ${what}`);
+    if (!isRight) throw malformedCompressionError('lz4', `invalid ${what}`);
   };
   let at = has(HAS_SIZE) ? 14 : 6;
   demand((flags & 0xc3) === 0x40 && (sizeCode & 0xcf) === 0x40, 'frame header');
@@ -141,12 +141,14 @@ function decodeBlock(
     const token = block[at++] ?? 0;
     const literals = extended(token >> 4);
     const end = at + literals;
-    if (end > block.length) throw malformed('lz4', 'the block ends within a sequence');
+    if (end > block.length)
+      throw malformedCompressionError('lz4', 'the block ends within a sequence');
     if (literals > SHORT_COPY) to += block.copy(plain, to, at, end);
     else while (at < end) plain[to++] = block[at++] ?? 0;
     if (end === block.length) return to;
     let source = to - block.readUInt16LE(end);
-    if (source < floor || source === to) throw malformed('lz4', 'invalid match offset');
+    if (source < floor || source === to)
+      throw malformedCompressionError('lz4', 'invalid match offset');
     at = end + 2;
     const stop = to + extended(token & 15) + MIN_MATCH;
     if (stop - to <= SHORT_COPY) while (to < stop) plain[to++] = plain[source++] ?? 0;
@@ -171,7 +173,8 @@ function blockSize(
     if (nibble !== 15) return length;
     for (;;) {
       const byte = at < end ? bytes[at++] : undefined;
-      if (byte === undefined) throw malformed('lz4', 'the block ends within a length');
+      if (byte === undefined)
+        throw malformedCompressionError('lz4', 'the block ends within a length');
       length += byte;
       if (byte !== 255) return length;
     }

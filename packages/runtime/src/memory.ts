@@ -25,7 +25,7 @@ export function newBytes(length: number): Uint8Array {
  * Without a pool, V8 would run a full garbage collection after every 64 MiB of them, which can take
  * more time than all other work together.
  */
-export class NodeMemory implements Memory {
+export class NodeBufferPool implements Memory {
   /** The free blocks, with the most recently returned one last. */
   #free: ArrayBuffer[] = [];
   #freeBytes = 0;
@@ -70,4 +70,4 @@ export class NodeMemory implements Memory {
 }
 
 /** The one buffer pool that the whole process shares. */
-export const memory: NodeMemory = new NodeMemory();
+export const sharedBufferPool: NodeBufferPool = new NodeBufferPool();

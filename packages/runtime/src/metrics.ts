@@ -1,6 +1,6 @@
 /** The `Metrics` port. Metrics are plain numbers, so that counting is cheap, and become text at each scrape. */
 import { assert } from '@relevo/base/assert';
-import type { Counter, Gauge, Histogram, Measured, Metrics } from '@relevo/base/ports';
+import type { Counter, Gauge, Histogram, MetricMeasurement, Metrics } from '@relevo/base/ports';
 import { processMetrics } from './process-metrics.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -50,7 +50,7 @@ export class PromMetrics implements Metrics {
   measure(
     name: string,
     help: string,
-    read: () => readonly Measured[],
+    read: () => readonly MetricMeasurement[],
     type: 'gauge' | 'counter' = 'gauge',
   ): void {
     assert(!this.#families.has(name), 'a measured metric needs a unique name', { name });
@@ -59,7 +59,7 @@ export class PromMetrics implements Metrics {
     this.#series(name, help, type, {}, () => ({ samples }));
   }
 
-  read(name: string): readonly Measured[] {
+  read(name: string): readonly MetricMeasurement[] {
     const all = [...(this.#families.get(name)?.series.values() ?? [])];
     return all.flatMap(({ series, labels }) => series.samples(name, labels));
   }

@@ -9,7 +9,7 @@ import type { Server, TLSSocket } from 'node:tls';
 import type { CertificateExpiry, Logger, TlsPeer } from '@relevo/base/ports';
 import { tlsConnect } from './tls-connect.ts';
 import type { TlsConnect } from './tls-connect.ts';
-import { validUntilMs, isSignedBy, subjectOf } from './tls-files.ts';
+import { validUntilMs, isSignedBy, certificateSubject } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 import { TlsRenewal } from './tls-renewal.ts';
 
@@ -111,7 +111,7 @@ export class NodeTls {
     if (raw === undefined) return {};
     if (!secure.authorized) return { rejection: String(secure.authorizationError) };
     const peer: { subject: string; rejection?: string } = {
-      subject: subjectOf(new X509Certificate(raw)),
+      subject: certificateSubject(new X509Certificate(raw)),
     };
     this.#track(secure, () => {
       peer.rejection = 'its CA is no longer trusted';

@@ -11,14 +11,14 @@ import { hmacSha256 } from './hmac.ts';
 import { droppedLogLines } from './log-output.ts';
 import { createLogger } from './logger.ts';
 import type { ClosableLogger, LoggerOptions } from './logger.ts';
-import { memory } from './memory.ts';
+import { sharedBufferPool } from './memory.ts';
 import { PromMetrics } from './metrics.ts';
 import { createNetwork } from './network.ts';
 import type { Network, NetworkOptions } from './network.ts';
 import { createThreadBudget } from './thread-budget.ts';
-import { DescriptorBudget, descriptorLimit } from './descriptor-budget.ts';
+import { FileDescriptorBudget, fileDescriptorLimit } from './descriptor-budget.ts';
 
-export interface PortsOptions {
+export interface IoPortsOptions {
   readonly logger?: LoggerOptions;
   /** Adds health checks and reflection to each listener. Default: none. */
   readonly describe?: ReflectionOptions | undefined;
@@ -31,7 +31,7 @@ export interface PortsOptions {
 }
 
 /** The process's I/O interfaces (`Ports`), typed as their Node.js implementations, which have extra methods. */
-export interface ProcessPorts extends Ports, Network {
+export interface ProcessIoPorts extends Ports, Network {
   readonly logger: ClosableLogger;
   readonly metrics: PromMetrics;
   readonly clients: ConnectionLimiter;
@@ -39,7 +39,7 @@ export interface ProcessPorts extends Ports, Network {
 }
 
 /** Creates the Node.js implementations of all I/O interfaces. Throws if the TLS files cannot be used. */
-export function createPorts(options: PortsOptions = {}): ProcessPorts {
+export function createIoPorts(options: IoPortsOptions = {}): ProcessIoPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();
   metrics.measure(
@@ -64,7 +64,7 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
     logger,
     metrics,
     clients,
-    memory,
+    memory: sharedBufferPool,
     crc32c,
     hmacSha256,
     cryptography,
@@ -76,7 +76,7 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
 const REFUSAL_LINE_MS = 10_000;
 
 function connectionLimiter(
-  { clientLimits: limits = CLIENT_LIMITS, budgetsDescriptors = false }: PortsOptions,
+  { clientLimits: limits = CLIENT_LIMITS, budgetsDescriptors = false }: IoPortsOptions,
   logger: Logger,
   metrics: PromMetrics,
 ): ConnectionLimiter {
@@ -92,8 +92,8 @@ function connectionLimiter(
     nextLineMs = nowMs + REFUSAL_LINE_MS;
     logger.warn('client limit reached', { example: why });
   };
-  const limit = budgetsDescriptors ? descriptorLimit() : undefined;
-  const descriptors = limit === undefined ? undefined : new DescriptorBudget(limit, onRefused);
+  const limit = budgetsDescriptors ? fileDescriptorLimit() : undefined;
+  const descriptors = limit === undefined ? undefined : new FileDescriptorBudget(limit, onRefused);
   if (
     descriptors !== undefined &&
     descriptors.clientsMax < Math.min(limits.connections, CLIENT_LIMITS.connections)

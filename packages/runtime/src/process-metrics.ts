@@ -4,7 +4,7 @@
  */
 import { readdirSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
-import { descriptorLimit } from './descriptor-budget.ts';
+import { fileDescriptorLimit } from './descriptor-budget.ts';
 import { heapLimitBytes } from './heap-limit.ts';
 import { memoryLimitBytes } from './memory-limit.ts';
 
@@ -17,7 +17,7 @@ export interface ProcessMetric {
 
 export function processMetrics(): readonly ProcessMetric[] {
   const startSeconds = Math.round(Date.now() / 1000 - process.uptime());
-  const filesMax = descriptorLimit() ?? 0;
+  const filesMax = fileDescriptorLimit() ?? 0;
   return [
     {
       name: 'process_cpu_seconds_total',

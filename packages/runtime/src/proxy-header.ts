@@ -95,5 +95,5 @@ export const addressText = (host: string, port: number | string | undefined): st
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
 /** Normalizes an IP address: strips brackets, and turns the IPv4-mapped `::ffff:127.0.0.1` into `127.0.0.1`. */
-export const hostOf = (host = 'unknown'): string =>
+export const normalizeIpAddress = (host = 'unknown'): string =>
   host.replaceAll(/^\[?(::ffff:(?=\d+\.))?|]$/g, '');

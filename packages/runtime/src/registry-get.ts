@@ -6,7 +6,11 @@ import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { urlToHttpOptions } from 'node:url';
-import type { RegistryAnswer, RegistryGet, RegistryRequest } from '@relevo/domain/registry-get';
+import type {
+  RegistryAnswer,
+  SchemaRegistryHttpGet,
+  RegistryRequest,
+} from '@relevo/domain/registry-get';
 import { ProxyAgent, proxyFor } from './proxy-agent.ts';
 
 const TIMEOUT_MS = 30_000;
@@ -30,7 +34,7 @@ const checkedHost = new ProxyAgent(POOL);
 /** A separate pool for requests that skip the host name check, so that others never reuse its connections. */
 const anyHost = new ProxyAgent({ ...POOL, checkServerIdentity: () => undefined });
 
-export const registryGet: RegistryGet = (request) => requestWithRetries(request);
+export const registryGet: SchemaRegistryHttpGet = (request) => requestWithRetries(request);
 
 /** Sends a GET, or a POST if there is a URL-encoded `form`. */
 export async function requestWithRetries(

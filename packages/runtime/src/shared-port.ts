@@ -19,10 +19,10 @@ import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
 import type { NodeTls } from './node-tls.ts';
-import { hostOf, readProxyHeader } from './proxy-header.ts';
+import { normalizeIpAddress, readProxyHeader } from './proxy-header.ts';
 import type { ProxiedAddresses } from './proxy-header.ts';
 
-export type Protocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
+export type SharedPortProtocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
 
 /**
  * Hands a new connection to a protocol's server. The socket is paused, and its first bytes are
@@ -64,7 +64,7 @@ export class SharedPort {
   /** host:port, as configured. */
   readonly address: string;
   readonly #options: SharedPortOptions;
-  readonly #takers = new Map<Protocol, TakeSocket>();
+  readonly #takers = new Map<SharedPortProtocol, TakeSocket>();
   /** The connections whose protocol is not known yet, oldest first. */
   readonly #undecided = new Set<Socket>();
   /** The connections whose TLS handshake waits for event-loop time, oldest first. */
@@ -77,7 +77,7 @@ export class SharedPort {
   }
 
   /** Opens the port if nobody else has. Rejects with an Error that names the address if it cannot be used. */
-  async serve(protocol: Protocol, take: TakeSocket): Promise<Listener> {
+  async serve(protocol: SharedPortProtocol, take: TakeSocket): Promise<Listener> {
     assert(!this.#takers.has(protocol), 'each protocol on a shared port has its own matcher');
     this.#takers.set(protocol, take);
     this.#server ??= this.#open();
@@ -99,7 +99,7 @@ export class SharedPort {
   }
 
   /** Stops serving a protocol, and closes the port after the last one. Handed-over connections stay open. */
-  async #leave(protocol: Protocol): Promise<void> {
+  async #leave(protocol: SharedPortProtocol): Promise<void> {
     this.#takers.delete(protocol);
     if (this.#takers.size > 0) return;
     const server = await this.#server;
@@ -113,7 +113,9 @@ export class SharedPort {
     let decided = this.#limit(plain);
     const { told } = await peek(plain, readProxyHeader, ({ bytes }) => bytes);
     const isBelieved = told !== undefined && this.#options.isTrustedProxy?.(plain) === true;
-    const host = hostOf(isBelieved ? told.peer.replace(/:\d+$/, '') : plain.remoteAddress);
+    const host = normalizeIpAddress(
+      isBelieved ? told.peer.replace(/:\d+$/, '') : plain.remoteAddress,
+    );
     const isTls =
       this.#options.tls !== undefined && (await peek(plain, ([first]) => first)) === TLS_HANDSHAKE;
     if (isTls) {
@@ -127,7 +129,7 @@ export class SharedPort {
     }
     const [socket, tls] = await this.#decrypted(plain, isTls);
     const take = this.#takers.get(
-      await peek(socket, (bytes) => protocolOf(bytes, this.#takers.keys())),
+      await peek(socket, (bytes) => detectConnectionProtocol(bytes, this.#takers.keys())),
     );
     decided();
     if (take === undefined || socket.destroyed) socket.destroy();
@@ -210,10 +212,10 @@ function peek<Found>(
 }
 
 /** Detects a connection's protocol from its first bytes. Returns undefined if more are needed. */
-export function protocolOf(
+export function detectConnectionProtocol(
   bytes: Uint8Array,
-  served: Iterable<Protocol> = [],
-): Protocol | undefined {
+  served: Iterable<SharedPortProtocol> = [],
+): SharedPortProtocol | undefined {
   const [first, second, third] = bytes;
   if (first === undefined) return undefined;
   for (const protocol of served) {

@@ -16,12 +16,12 @@ import type { ConnectionLimiter } from './client-limits.ts';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
 import type { ListenPorts } from './listen-ports.ts';
-import { addressText, hostOf, readProxyHeader } from './proxy-header.ts';
+import { addressText, normalizeIpAddress, readProxyHeader } from './proxy-header.ts';
 import type { ProxiedAddresses } from './proxy-header.ts';
 import { SharedPort } from './shared-port.ts';
 import type { TakeSocket } from './shared-port.ts';
 import { matchesWebSocketRequest, webSocketServer } from './web-sockets.ts';
-import type { Upgrade } from './web-sockets.ts';
+import type { WebSocketUpgradeHandler } from './web-sockets.ts';
 
 /** With more queued bytes than this, `send` returns false. */
 const QUEUED_BYTES_MAX = 64 * 1024;
@@ -96,7 +96,7 @@ export class NodeSockets implements Sockets {
   }
 
   #upgrading(options: WebSocketOptions, accept: SocketHandler, open: Set<NetSocket>): TakeSocket {
-    let server: Promise<Upgrade> | undefined;
+    let server: Promise<WebSocketUpgradeHandler> | undefined;
     return (socket, told, origin) => {
       this.#count(socket.setKeepAlive(true, KEEPALIVE_MS), open);
       const peer = told?.peer ?? addressOf(socket.remoteAddress, socket.remotePort);
@@ -206,7 +206,7 @@ async function untilClosed(open: ReadonlySet<NetSocket>, graceMs: number): Promi
 }
 
 const addressOf = (host: string | undefined, port: number | undefined): string =>
-  addressText(hostOf(host), port);
+  addressText(normalizeIpAddress(host), port);
 
 /**
  * The state of a connection's PROXY protocol header: none is expected, one may still come, or it
@@ -224,7 +224,7 @@ class Connection implements Socket {
   #first: Uint8Array | undefined;
 
   constructor(socket: NetSocket, handler: SocketHandler, opening: Opening, origin?: Origin) {
-    this.origin = origin ?? { host: hostOf(socket.remoteAddress) };
+    this.origin = origin ?? { host: normalizeIpAddress(socket.remoteAddress) };
     this.#socket = socket;
     this.#peer = addressOf(socket.remoteAddress, socket.remotePort);
     this.#local = addressOf(socket.localAddress, socket.localPort);

@@ -33,7 +33,7 @@ export interface SpaceFreerDeps {
   readonly isInUse: (inode: number) => boolean;
 }
 
-export class SpaceFreer {
+export class DiskSpaceFreer {
   readonly #deps: SpaceFreerDeps;
   #last: Promise<void> = Promise.resolve();
   #waiting = 0;

@@ -18,7 +18,7 @@ let usedMs = 0;
 let isTurning = false;
 let resting: (() => void)[] = [];
 
-export class StreamTimeBudget {
+export class RpcStreamTimeBudget {
   readonly #goOn: () => void;
   #turn = -1;
   #usedMs = 0;

@@ -48,7 +48,7 @@ const WORKER_OPTIONS = { eval: true, execArgv: [], env: {}, stdout: true, stderr
 
 type OnDone = (error: Error | null) => void;
 
-export class SyncThread {
+export class FsyncThread {
   #writesBeforeStart: number;
   #thread: { readonly worker: Worker; readonly request: SharedRequest } | undefined;
   #isFree = false;

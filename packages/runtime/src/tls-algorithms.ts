@@ -16,7 +16,7 @@ export interface TlsAlgorithms {
 const RENEGOTIATION_SIGNAL = 'TLS_EMPTY_RENEGOTIATION_INFO_SCSV';
 
 /** Builds Node's TLS options. TLS versions with no usable cipher suite are disabled; throws if none is left. */
-export function algorithmOptions(
+export function tlsAlgorithmOptions(
   { protocols, cipherSuites }: TlsAlgorithms,
   keyType: string,
 ): SecureContextOptions {

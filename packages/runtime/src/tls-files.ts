@@ -4,7 +4,7 @@ import { createSecureContext } from 'node:tls';
 import type { SecureContext, SecureContextOptions } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';
 import { decodeTextFile } from '@relevo/base/text-files';
-import { algorithmOptions } from './tls-algorithms.ts';
+import { tlsAlgorithmOptions } from './tls-algorithms.ts';
 import type { TlsAlgorithms } from './tls-algorithms.ts';
 
 export interface TlsFiles {
@@ -27,7 +27,7 @@ export interface TlsSettings extends TlsAlgorithms {
 }
 
 export interface TlsMaterial {
-  /** The bytes of the files, in the order of `pathsOf`. */
+  /** The bytes of the files, in the order of `tlsFilePaths`. */
   readonly contents: readonly Uint8Array[];
   /** The node's own certificate, with which `chain` begins. */
   readonly leaf: X509Certificate;
@@ -37,10 +37,10 @@ export interface TlsMaterial {
   readonly context: SecureContext;
 }
 
-export const pathsOf = ({ certificate, key, ca }: TlsFiles): string[] =>
+export const tlsFilePaths = ({ certificate, key, ca }: TlsFiles): string[] =>
   ca === '' ? [certificate, key] : [certificate, key, ca];
 
-/** Parses the TLS files, given in the order of `pathsOf`. Errors name the file and say what to do. */
+/** Parses the TLS files, given in the order of `tlsFilePaths`. Errors name the file and say what to do. */
 export function tlsMaterial(settings: TlsSettings, contents: readonly Uint8Array[]): TlsMaterial {
   const { files, keyPassword: passphrase } = settings;
   const [cert = '', key = '', ca] = contents.map(pemText);
@@ -52,7 +52,7 @@ export function tlsMaterial(settings: TlsSettings, contents: readonly Uint8Array
     );
   }
   const authorities = ca === undefined ? [] : certificatesIn(ca, files.ca);
-  const algorithms = algorithmOptions(settings, leaf.publicKey.asymmetricKeyType ?? '');
+  const algorithms = tlsAlgorithmOptions(settings, leaf.publicKey.asymmetricKeyType ?? '');
   const options = { cert, key, passphrase, ...(ca !== undefined && { ca }), ...algorithms };
   return { contents, leaf, chain, authorities, options, context: createSecureContext(options) };
 }
@@ -93,11 +93,12 @@ function keyIn(key: string, passphrase: string, file: string): ReturnType<typeof
   }
 }
 
-export const validFromMs = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
+export const certificateValidFromMs = ({ validFrom }: X509Certificate): number =>
+  Date.parse(validFrom);
 export const validUntilMs = ({ validTo }: X509Certificate): number => Date.parse(validTo);
 
 /** Formats a certificate's subject per RFC 2253, as Kafka does. Node.js lists the parts in the opposite order. */
-export const subjectOf = ({ subject = '' }: Partial<X509Certificate>): string =>
+export const certificateSubject = ({ subject = '' }: Partial<X509Certificate>): string =>
   subject.split('\n').toReversed().join(',').replaceAll(' + ', '+');
 
 export function isSignedBy(

@@ -5,7 +5,12 @@ import { isIP } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { TLSSocket, connect } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';
-import { validUntilMs, isSignedBy, validFromMs, subjectOf } from './tls-files.ts';
+import {
+  validUntilMs,
+  isSignedBy,
+  certificateValidFromMs,
+  certificateSubject,
+} from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
@@ -26,14 +31,14 @@ export async function tlsFileProblems(
   const error = await handshakeError(material);
   if (error !== undefined) {
     for (const link of chain) {
-      const name = `(${subjectOf(link)})`;
+      const name = `(${certificateSubject(link)})`;
       if (validUntilMs(link) <= Date.now()) add('end', `${name} expired on ${link.validTo}`);
-      if (validFromMs(link) > Date.now())
+      if (certificateValidFromMs(link) > Date.now())
         add('start', `${name} is not valid before ${link.validFrom}`);
     }
     const omitted = omittedIssuer(chain, working.chain);
     if (omitted !== undefined)
-      add('chain', `lacks its intermediate CA: append ${subjectOf(omitted)}`);
+      add('chain', `lacks its intermediate CA: append ${certificateSubject(omitted)}`);
     if (authorities.length > 0 && !isSignedBy(chain, authorities))
       add(
         'issuer',
@@ -51,8 +56,11 @@ export async function tlsFileProblems(
   if (nodeSubjects.length === 0) return problems;
   if (!allows(leaf, CLIENT_AUTH))
     add('client', 'lacks the extended key usage clientAuth, which cluster.node.subjects needs');
-  if (!nodeSubjects.includes(subjectOf(leaf)))
-    add('subject', `has the subject ${subjectOf(leaf)}, which is not in cluster.node.subjects`);
+  if (!nodeSubjects.includes(certificateSubject(leaf)))
+    add(
+      'subject',
+      `has the subject ${certificateSubject(leaf)}, which is not in cluster.node.subjects`,
+    );
   return problems;
 }
 

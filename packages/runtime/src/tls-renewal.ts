@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { pathsOf, validFromMs, tlsMaterial } from './tls-files.ts';
+import { tlsFilePaths, certificateValidFromMs, tlsMaterial } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 import { tlsFileProblems } from './tls-problems.ts';
 
@@ -15,7 +15,7 @@ const POLL_MS = 250;
 /** A margin after a certificate's start time, because OpenSSL reads the clock in whole seconds. */
 const CLOCK_LAG_MS = 1000;
 
-/** The bytes of each TLS file, in the order of `pathsOf`. A string says why that file cannot be read. */
+/** The bytes of each TLS file, in the order of `tlsFilePaths`. A string says why that file cannot be read. */
 type Contents = readonly (Uint8Array | string)[];
 
 export class TlsRenewal {
@@ -36,7 +36,7 @@ export class TlsRenewal {
     this.#settings = settings;
     this.#logger = logger;
     this.#onChange = onChange;
-    const contents = pathsOf(settings.files).map((path) => readFileSync(path));
+    const contents = tlsFilePaths(settings.files).map((path) => readFileSync(path));
     this.#polled = contents.join();
     this.#material = tlsMaterial(settings, contents);
     this.#timer = setTimeout(
@@ -59,7 +59,7 @@ export class TlsRenewal {
   }
 
   async #poll(): Promise<void> {
-    const paths = pathsOf(this.#settings.files);
+    const paths = tlsFilePaths(this.#settings.files);
     const contents = await Promise.all(paths.map((path) => readFile(path).catch(messageOf)));
     const before = this.#polled;
     this.#polled = contents.join();
@@ -96,7 +96,7 @@ export class TlsRenewal {
     try {
       const next = isChanged ? tlsMaterial(this.#settings, contents) : working;
       const starts = [...next.chain, ...next.authorities].map(
-        (one) => validFromMs(one) + CLOCK_LAG_MS,
+        (one) => certificateValidFromMs(one) + CLOCK_LAG_MS,
       );
       this.#retryMs = Math.min(this.#retryMs, ...starts.filter((ms) => ms > Date.now()));
       const problems = await tlsFileProblems(next, working, this.#settings);

@@ -11,10 +11,10 @@ const HEAD_BYTES_MAX = 16 * 1024;
 const CONTROL_FRAME_BYTES_MAX = 131;
 const CLOSE_CODES = { normal: 1000, unsupportedData: 1003 };
 
-export type Addresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
+export type WebSocketAddresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
 
 /** Takes a paused connection that `matchesWebSocketRequest` has matched. */
-export type Upgrade = (socket: NetSocket, addresses: Addresses) => void;
+export type WebSocketUpgradeHandler = (socket: NetSocket, addresses: WebSocketAddresses) => void;
 
 /** Recognises a WebSocket request for one of `subprotocols`. If that is undefined, any GET request matches. */
 export const matchesWebSocketRequest =
@@ -35,7 +35,7 @@ const offers = (list: string | undefined, subprotocols: readonly string[]): bool
 export async function webSocketServer(
   { subprotocols, messageBytesMax, refusal }: WebSocketOptions,
   accept: SocketHandler,
-): Promise<Upgrade> {
+): Promise<WebSocketUpgradeHandler> {
   const { WebSocketServer } = await import('ws');
   const [subprotocol] = subprotocols;
   const usage = `this port serves ${subprotocol}, directly or over a WebSocket with the subprotocol "${subprotocol}"\n`;
@@ -52,7 +52,7 @@ export async function webSocketServer(
       else done(offers(headers['sec-websocket-protocol'], subprotocols), 400, usage, asText);
     },
   });
-  const known = new WeakMap<NetSocket, Addresses>();
+  const known = new WeakMap<NetSocket, WebSocketAddresses>();
   const incomplete = new PartialRequestBudget();
   const http = createServer((_, response) =>
     response.writeHead(426, { ...asText, upgrade: 'websocket', connection: 'close' }).end(usage),
@@ -80,7 +80,7 @@ export async function webSocketServer(
 function serve(
   webSocket: WebSocket,
   socket: NetSocket,
-  addresses: Addresses,
+  addresses: WebSocketAddresses,
   accept: SocketHandler,
 ): void {
   const events = accept({

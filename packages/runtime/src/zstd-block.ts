@@ -3,7 +3,7 @@
  * literals, plus the match lengths of all sequences. See RFC 8878, sections 3.1.1.3 and 4.1.
  * For invalid blocks the result has no meaning; the library refuses them.
  */
-import { malformed } from '@relevo/record/compression';
+import { malformedCompressionError } from '@relevo/record/compression';
 
 /** A decoding table of FSE, zstd's entropy coder. Each state gives a symbol, and how to compute the next state. */
 interface Table {
@@ -41,7 +41,7 @@ const PREDEFINED = [
 ] as const;
 
 /** Measures the blocks of a stream in order, because a block may use the tables of an earlier one. */
-export class ZstdBlocks {
+export class ZstdBlockMeasurer {
   #tables: readonly [Table, Table, Table] = PREDEFINED;
   #block: Uint8Array = new Uint8Array(0);
   /** The read position in the block, in bits. */
@@ -83,7 +83,7 @@ export class ZstdBlocks {
 
   #readTable(): Table {
     const log = 5 + this.#next(4);
-    if (log > TABLE_LOG_MAX) throw malformed('zstd', 'a table is too large');
+    if (log > TABLE_LOG_MAX) throw malformedCompressionError('zstd', 'a table is too large');
     const weights: number[] = [];
     for (let left = 2 ** log; left > 0;) {
       const bits = 31 - Math.clz32(left + 1);
@@ -95,7 +95,8 @@ export class ZstdBlocks {
       for (let zeros = value === 1 ? 3 : 0; zeros === 3; weights.push(...times(zeros, 0))) {
         zeros = this.#next(2);
       }
-      if (weights.length > MATCH_BITS.length) throw malformed('zstd', 'a table is too long');
+      if (weights.length > MATCH_BITS.length)
+        throw malformedCompressionError('zstd', 'a table is too long');
     }
     this.#at = 8 * Math.ceil(this.#at / 8);
     return tableOf(log, weights);

@@ -3,9 +3,9 @@
  * frame's stated size may be missing or false, so its blocks are added up (RFC 8878, section 3.1).
  */
 import { setImmediate } from 'node:timers/promises';
-import { malformed } from '@relevo/record/compression';
+import { malformedCompressionError } from '@relevo/record/compression';
 import type { CompressedStreamProblem } from '@relevo/record/compression';
-import { ZstdBlocks } from './zstd-block.ts';
+import { ZstdBlockMeasurer } from './zstd-block.ts';
 
 const MAGIC = 0xfd2fb528;
 const SKIPPABLE_MAGIC = 0x184d2a50;
@@ -34,11 +34,11 @@ export async function zstdFitsWithin(
   maxBytes: number,
   onProblem?: (problem: CompressedStreamProblem) => void,
 ): Promise<boolean> {
-  const fits = async (limit: number, exact?: ZstdBlocks): Promise<boolean> =>
+  const fits = async (limit: number, exact?: ZstdBlockMeasurer): Promise<boolean> =>
     (await sizeBound(bytes, limit, { exact })) <= limit;
   // First try a cheap upper bound, which assumes that each block has its maximum size.
   if (await fits(maxBytes)) return true;
-  if (!(await fits(maxBytes, new ZstdBlocks()))) return false;
+  if (!(await fits(maxBytes, new ZstdBlockMeasurer()))) return false;
   if (!(await fits(EARLIER_BOUND_BYTES_MAX))) onProblem?.('irregular');
   return true;
 }
@@ -60,7 +60,7 @@ export async function zstdForWasm(
 }
 
 interface BoundOptions {
-  readonly exact?: ZstdBlocks | undefined;
+  readonly exact?: ZstdBlockMeasurer | undefined;
   /** Called for each frame with the position of the header byte that holds the window size. */
   readonly onWindow?: (at: number) => void;
 }
@@ -82,11 +82,11 @@ async function sizeBound(
       at += 8 + view.getUint32(at + 4, true);
       continue;
     }
-    if (magic !== MAGIC) throw malformed('zstd', 'invalid frame header');
+    if (magic !== MAGIC) throw malformedCompressionError('zstd', 'invalid frame header');
     const descriptor = view.getUint8(at + 4);
     const statesSize = (descriptor & 0xe0) !== 0;
     if (!statesSize && view.getUint8(at + 5) > WINDOW_CODE_MAX)
-      throw malformed('zstd', 'the window is larger than 128 MiB');
+      throw malformedCompressionError('zstd', 'the window is larger than 128 MiB');
     if ((descriptor & SINGLE_SEGMENT) === 0) onWindow?.(at + 5);
     at += 4 + frameHeaderBytes(descriptor);
     for (let last = false; !last;) {
@@ -114,7 +114,7 @@ async function sizeBound(
   return total;
 }
 
-const cutOff = (): Error => malformed('zstd', 'truncated frame');
+const cutOff = (): Error => malformedCompressionError('zstd', 'truncated frame');
 
 /** Size of the frame header: descriptor, window, dictionary id and content size. */
 function frameHeaderBytes(descriptor: number): number {

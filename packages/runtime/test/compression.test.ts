@@ -7,7 +7,7 @@ import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import type { CompressionType } from '@relevo/record/compression';
 import { crc32c as tableCrc32c } from '@relevo/record/crc32c';
 import { decompressRecords } from '@relevo/record/records';
-import { codecs, createCodecs } from '@relevo/runtime/compression';
+import { codecs, createCompressionCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { decodeLz4Frame, readLz4Frame } from '@relevo/runtime/lz4-frame';
 import { nativeLibrary } from '@relevo/runtime/native-library';
@@ -19,7 +19,7 @@ import { CODEC_STREAMS } from './codec-streams.ts';
 
 const PACKED = COMPRESSION_TYPES.filter((type) => type !== 'none');
 const LIMIT = 1 << 20;
-const portable = createCodecs(() => undefined);
+const portable = createCompressionCodecs(() => undefined);
 
 async function codeOf(unpacking: Promise<unknown>): Promise<string> {
   try {

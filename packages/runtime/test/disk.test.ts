@@ -16,9 +16,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { NodeDisk, availableBytes } from '@relevo/runtime/disk';
+import { NodeDisk, freeDiskBytesFromStatfs } from '@relevo/runtime/disk';
 import { diskErrorFrom } from '@relevo/runtime/disk-error';
-import { SpaceFreer } from '@relevo/runtime/space-freer';
+import { DiskSpaceFreer } from '@relevo/runtime/space-freer';
 import { WindowsDisk } from '@relevo/runtime/windows-disk';
 import { diskContract } from '../../base/test/disk-contract.ts';
 
@@ -81,7 +81,7 @@ test.each([
   [{ bavail: 10, bsize: 2 ** 20, frsize: 4096 }, 40_960],
   [{ bavail: 10, bsize: 4096 }, 40_960],
 ])('free space is counted in frsize if it is known: %j', (stats, bytes) => {
-  expect(availableBytes(stats)).toBe(bytes);
+  expect(freeDiskBytesFromStatfs(stats)).toBe(bytes);
 });
 
 describe('NodeDisk: errors', () => {
@@ -151,7 +151,7 @@ describe('NodeDisk: large removed files', () => {
 
   test('stay whole if their removal is not durable', async () => {
     const { path, root, size } = largeFile();
-    const freer = new SpaceFreer({
+    const freer = new DiskSpaceFreer({
       isInUse: () => false,
       syncDirectory: (directory) =>
         directory === root ? Promise.reject(new Error('EIO')) : Promise.resolve(),

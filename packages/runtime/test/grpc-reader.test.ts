@@ -1,4 +1,4 @@
-import { MessageReader } from '@relevo/runtime/grpc-reader';
+import { GrpcMessageReader } from '@relevo/runtime/grpc-reader';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 
@@ -10,7 +10,7 @@ function framed(body, flag = 0) {
 
 function reading() {
   const got = [];
-  return { got, reader: new MessageReader(100, (message) => got.push(message.toString())) };
+  return { got, reader: new GrpcMessageReader(100, (message) => got.push(message.toString())) };
 }
 
 test('messages arrive whole, however their bytes are cut', () => {

@@ -22,7 +22,11 @@ import type {
   StreamEvents,
 } from '@relevo/base/ports';
 import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
-import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WINDOW_BYTES } from '@relevo/runtime/grpc-options';
+import {
+  GRPC_MESSAGE_BYTES_MAX,
+  GRPC_STREAM_QUEUE_BYTES,
+  HTTP2_WINDOW_BYTES,
+} from '@relevo/runtime/grpc-options';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { echo, echoStream, textCodec } from './transport-peer.ts';
@@ -309,12 +313,12 @@ describe('calls', () => {
 
   test('requests and answers above the size limit are rejected', async () => {
     const channel = await serve(
-      route(echo, () => Promise.resolve('x'.repeat(MESSAGE_BYTES_MAX + 1))),
+      route(echo, () => Promise.resolve('x'.repeat(GRPC_MESSAGE_BYTES_MAX + 1))),
     );
-    for (const text of ['', 'x'.repeat(MESSAGE_BYTES_MAX + 1)]) {
+    for (const text of ['', 'x'.repeat(GRPC_MESSAGE_BYTES_MAX + 1)]) {
       await expect(channel.call(echo, text, { deadlineMs: 5000 })).rejects.toMatchObject({
         status: 'RESOURCE_EXHAUSTED',
-        message: expect.stringContaining(`the limit is ${MESSAGE_BYTES_MAX}`),
+        message: expect.stringContaining(`the limit is ${GRPC_MESSAGE_BYTES_MAX}`),
       });
     }
   });
@@ -515,16 +519,16 @@ describe('streams', () => {
     const message = new Uint8Array(1024 * 1024);
     let sent = 1;
     while (stream.send(message)) sent++;
-    expect(sent * message.length).toBeGreaterThan(STREAM_QUEUE_BYTES);
+    expect(sent * message.length).toBeGreaterThan(GRPC_STREAM_QUEUE_BYTES);
     // The flow-control windows and the socket buffers take some data, then it stops.
     await standsStill(() => stream.queuedBytes());
-    expect(sent * message.length - stream.queuedBytes()).toBeGreaterThan(WINDOW_BYTES / 2);
-    expect(stream.send(message)).toBe(stream.queuedBytes() <= STREAM_QUEUE_BYTES);
+    expect(sent * message.length - stream.queuedBytes()).toBeGreaterThan(HTTP2_WINDOW_BYTES / 2);
+    expect(stream.send(message)).toBe(stream.queuedBytes() <= GRPC_STREAM_QUEUE_BYTES);
     sent++;
     while (stream.send(message)) sent++;
     sent++;
     await standsStill(() => stream.queuedBytes());
-    expect(stream.queuedBytes()).toBeGreaterThan(STREAM_QUEUE_BYTES / 2);
+    expect(stream.queuedBytes()).toBeGreaterThan(GRPC_STREAM_QUEUE_BYTES / 2);
     expect(atServer.messages).toHaveLength(0);
     const drains = events.drains;
     resume?.();
@@ -578,21 +582,21 @@ describe('streams', () => {
       })),
     );
     const events = new Recorder<Uint8Array>();
-    channel.open(bytesStream, events).send(new Uint8Array(MESSAGE_BYTES_MAX + 1));
+    channel.open(bytesStream, events).send(new Uint8Array(GRPC_MESSAGE_BYTES_MAX + 1));
     expect(await events.ended).toMatchObject({
       status: 'RESOURCE_EXHAUSTED',
-      message: expect.stringContaining(String(MESSAGE_BYTES_MAX)),
+      message: expect.stringContaining(String(GRPC_MESSAGE_BYTES_MAX)),
     });
     const largest = new Recorder<Uint8Array>();
-    channel.open(bytesStream, largest).send(new Uint8Array(MESSAGE_BYTES_MAX));
-    expect((await largest.received(1))[0]).toHaveLength(MESSAGE_BYTES_MAX);
+    channel.open(bytesStream, largest).send(new Uint8Array(GRPC_MESSAGE_BYTES_MAX));
+    expect((await largest.received(1))[0]).toHaveLength(GRPC_MESSAGE_BYTES_MAX);
     // From another client without this limit.
     const foreign = new Client(channel.address, credentials.createInsecure());
     const code = await new Promise((resolve) => {
       const call = foreign.makeBidiStreamRequest(bytesStream.path, identity, identity);
       call.on('error', (error: Error & { code: number }) => resolve(error.code));
       call.on('data', () => undefined);
-      call.write(Buffer.alloc(MESSAGE_BYTES_MAX + 1));
+      call.write(Buffer.alloc(GRPC_MESSAGE_BYTES_MAX + 1));
     });
     foreign.close();
     expect(code).toBe(grpcStatus.RESOURCE_EXHAUSTED);
@@ -669,9 +673,9 @@ describe('listeners', () => {
     const settings = await new Promise<Settings>((resolve) =>
       session.once('remoteSettings', resolve),
     );
-    expect(settings.initialWindowSize).toBe(WINDOW_BYTES);
+    expect(settings.initialWindowSize).toBe(HTTP2_WINDOW_BYTES);
     await vi.waitFor(
-      () => expect(session.state.remoteWindowSize).toBeGreaterThanOrEqual(WINDOW_BYTES),
+      () => expect(session.state.remoteWindowSize).toBeGreaterThanOrEqual(HTTP2_WINDOW_BYTES),
       20_000,
     );
     session.destroy();
@@ -784,7 +788,7 @@ test.each(['stream', 'connection'])(
         });
         const onMessage = (): void => {
           stall();
-          for (let count = 0; count < 3; count++) stream.send('x'.repeat(WINDOW_BYTES));
+          for (let count = 0; count < 3; count++) stream.send('x'.repeat(HTTP2_WINDOW_BYTES));
           stream.end();
         };
         return { onMessage, onEnd: () => undefined };

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
-import { NodeMemory } from '@relevo/runtime/memory';
+import { NodeBufferPool } from '@relevo/runtime/memory';
 
 const MIB = 1024 * 1024;
 
 test('a large array that was given back is used again for one of a similar length', () => {
-  const memory = new NodeMemory();
+  const memory = new NodeBufferPool();
   const first = memory.acquire(MIB - 100);
   memory.release(first);
   const second = memory.acquire(MIB);
@@ -14,7 +14,7 @@ test('a large array that was given back is used again for one of a similar lengt
 });
 
 test('a free block that is much too large or too small is not used', () => {
-  const memory = new NodeMemory();
+  const memory = new NodeBufferPool();
   const large = memory.acquire(4 * MIB);
   memory.release(large);
   expect(memory.acquire(MIB).buffer).not.toBe(large.buffer);

@@ -6,7 +6,7 @@ import { connect } from 'node:net';
 import { pipeline } from 'node:stream';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { registryGet } from '@relevo/runtime/registry-get';
-import { sourceLogins } from '@relevo/runtime/source-logins';
+import { mirrorSourceLogins } from '@relevo/runtime/source-logins';
 import { afterEach, expect, test, vi } from 'vitest';
 import { listen } from '../../../test/lib/servers/fake-bucket.ts';
 
@@ -44,7 +44,7 @@ async function network(proxyStatus = 200) {
 test("requests share a tunnel, with the mirror's own CA and certificate", async () => {
   const { routes, to } = await network();
   expect(await registryGet(to('id'))).toMatchObject({ text: 'GET' });
-  expect(await sourceLogins.postForm(to('id'), 'a=1')).toMatchObject({ text: 'POST' });
+  expect(await mirrorSourceLogins.postForm(to('id'), 'a=1')).toMatchObject({ text: 'POST' });
   expect(routes).toEqual(['proxy']);
 });
 

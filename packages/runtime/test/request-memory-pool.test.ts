@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:http2';
 import type { ClientHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
-import { ArrivalWatch } from '@relevo/base/arrival-watch';
+import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { route, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
@@ -74,7 +74,7 @@ test('a client sees whether a message is still arriving', async () => {
     server.close();
   });
   const stream = channel.open(METHOD, IGNORE);
-  const watch = new ArrivalWatch();
+  const watch = new MessageArrivalWatch();
   const [call] = await once(server, 'stream');
   call.on('error', () => undefined).respond({ ':status': 200, ...GRPC });
   expect(watch.isReceiving(stream)).toBe(false);

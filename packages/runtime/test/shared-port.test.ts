@@ -4,8 +4,8 @@ import type { Socket as NetSocket } from 'node:net';
 import { route } from '@relevo/base/ports';
 import type { Method, Socket } from '@relevo/base/ports';
 import { startHttpServer } from '@relevo/runtime/http-server';
-import { createPorts } from '@relevo/runtime/ports';
-import { protocolOf } from '@relevo/runtime/shared-port';
+import { createIoPorts } from '@relevo/runtime/ports';
+import { detectConnectionProtocol } from '@relevo/runtime/shared-port';
 import { afterEach, expect, test } from 'vitest';
 
 const closers: (() => unknown)[] = [];
@@ -28,7 +28,7 @@ const echo: Method<string, string, 'unary'> = {
 /** Kafka clients get back what they send, and the address that they have reached. */
 async function served(): Promise<string> {
   const sharedAddress = '127.0.0.1:0';
-  const ports = createPorts({ network: { sharedAddress }, logger: { level: 'silent' } });
+  const ports = createIoPorts({ network: { sharedAddress }, logger: { level: 'silent' } });
   const say = route(echo, (request) => Promise.resolve(`heard ${request}`));
   const grpc = await ports.transport.listen(sharedAddress, [say]);
   const kafka = await ports.sockets.listen(sharedAddress, (socket: Socket) => ({
@@ -67,7 +67,7 @@ const answerTo = (socket: NetSocket, ...pieces: readonly string[]): Promise<stri
 
 test('gRPC, HTTP and Kafka clients use the same port', async () => {
   const address = await served();
-  const { transport } = createPorts({ logger: { level: 'silent' } });
+  const { transport } = createIoPorts({ logger: { level: 'silent' } });
   const channel = transport.dial(address);
   closers.push(() => channel.close());
   const said = 'x'.repeat(300_000);
@@ -88,7 +88,7 @@ test('a load balancer tells the address that the client has reached', async () =
 });
 
 test('the first bytes tell the protocol as soon as they can', () => {
-  const of = (start: string): unknown => protocolOf(Buffer.from(start, 'latin1'));
+  const of = (start: string): unknown => detectConnectionProtocol(Buffer.from(start, 'latin1'));
   expect(['', 'P', 'PR'].map(of)).toEqual([undefined, undefined, undefined]);
   expect(['PRI', 'PO', 'PU', 'PRO', 'G', 'H', 'D'].map(of)).toEqual([
     'gRPC',
@@ -99,7 +99,7 @@ test('the first bytes tell the protocol as soon as they can', () => {
 
 test('another protocol joins with a matcher for its first bytes', async () => {
   const sharedAddress = '127.0.0.1:0';
-  const { sockets } = createPorts({ network: { sharedAddress }, logger: { level: 'silent' } });
+  const { sockets } = createIoPorts({ network: { sharedAddress }, logger: { level: 'silent' } });
   const saying = (name: string) => (socket: Socket) => ({
     onBytes: () => void socket.send([Buffer.from(name)]),
     onEnd: () => undefined,
@@ -112,7 +112,7 @@ test('another protocol joins with a matcher for its first bytes', async () => {
     () => kafka.close(0),
     () => amqp.close(0),
   );
-  expect(protocolOf(text.encode('AM'), [isAmqp])).toBeUndefined();
+  expect(detectConnectionProtocol(text.encode('AM'), [isAmqp])).toBeUndefined();
   expect(await answerTo(dialled(amqp.address), 'AM', 'QP')).toBe('AMQP');
   expect(await answerTo(dialled(amqp.address), '\0\0\0\x05hello')).toBe('Kafka');
   await expect(sockets.listen(sharedAddress, saying('other'))).rejects.toThrow(/own matcher/);

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { NodeDisk } from '@relevo/runtime/disk';
-import { SyncThread } from '@relevo/runtime/sync-thread';
+import { FsyncThread } from '@relevo/runtime/sync-thread';
 
 function temporaryFile() {
   const root = mkdtempSync(join(tmpdir(), 'relevo-sync-thread-'));
@@ -19,7 +19,7 @@ function opened(path, flags) {
 }
 
 async function freeThread() {
-  const thread = new SyncThread(0);
+  const thread = new FsyncThread(0);
   await expect.poll(() => thread.accepts(1), { timeout: 20_000 }).toBe(true);
   return thread;
 }
@@ -75,8 +75,8 @@ test('the thread keeps a process alive during a write, and only then', () => {
   const program = `
     import { openSync } from 'node:fs';
     import { setTimeout } from 'node:timers/promises';
-    import { SyncThread } from '@relevo/runtime/sync-thread';
-    const thread = new SyncThread(0);
+    import { FsyncThread } from '@relevo/runtime/sync-thread';
+    const thread = new FsyncThread(0);
     while (!thread.accepts(1)) await setTimeout(1);
     thread.write(openSync(process.argv[1], 'w'), Buffer.from('a'), 0, (error) => console.log(error));
   `;

@@ -1,7 +1,7 @@
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
-import { algorithmOptions } from '@relevo/runtime/tls-algorithms';
+import { tlsAlgorithmOptions } from '@relevo/runtime/tls-algorithms';
 import { tlsMaterial } from '@relevo/runtime/tls-files';
 import { expect, test } from 'vitest';
 
@@ -67,7 +67,7 @@ test.each([
   ['TLS_RSA_WITH_AES_128_GCM_SHA256', 'AES128-GCM-SHA256', 'TLSv1.2'],
   ['ecdhe-rsa-aes128-sha', 'ECDHE-RSA-AES128-SHA', 'TLSv1.2'],
 ])('the suite %s is %s, and leaves only %s', (name, ciphers, version) => {
-  expect(algorithmOptions({ protocols: [], cipherSuites: [name] }, 'rsa')).toMatchObject({
+  expect(tlsAlgorithmOptions({ protocols: [], cipherSuites: [name] }, 'rsa')).toMatchObject({
     ciphers,
     minVersion: version,
     maxVersion: version,
@@ -81,5 +81,5 @@ test.each([
   [[], 'ECDHE-RSA-AES128-SHA', 'EC key'],
   [['TLSv1.2'], 'TLS_AES_128_GCM_SHA256', 'works with TLSv1.2'],
 ])('%j with %s is refused', (protocols, name, reason) => {
-  expect(() => algorithmOptions({ protocols, cipherSuites: [name] }, 'ec')).toThrow(reason);
+  expect(() => tlsAlgorithmOptions({ protocols, cipherSuites: [name] }, 'ec')).toThrow(reason);
 });

@@ -1,5 +1,5 @@
 /** JSON whose numbers keep all their digits, and whose errors have a line and a column. */
-import { DEPTH_MAX } from './limits.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from './limits.ts';
 
 /** Holds the text of a JSON number that a JavaScript number might round, such as 9007199254740993. */
 export class ExactNumber {
@@ -25,7 +25,7 @@ export const isJsonObject = (value: unknown): value is JsonObject =>
 const INDEX_MAX = 2 ** 30 - 1;
 
 /** Sets an own property, even one that is called `__proto__`. */
-export function setOwn<T>(object: Record<string, T>, name: string, value: T): void {
+export function setOwnProperty<T>(object: Record<string, T>, name: string, value: T): void {
   const first = name.charCodeAt(0);
   if (first >= 0x30 && first <= 0x39 && !(INDEX_MAX in object)) {
     // Setting and deleting a huge index makes V8 store this object's numeric keys in a hash table.
@@ -49,7 +49,7 @@ export function setOwn<T>(object: Record<string, T>, name: string, value: T): vo
  */
 export function parseExactJson(
   text: string,
-  depthMax: number = DEPTH_MAX,
+  depthMax: number = SCHEMA_NESTING_DEPTH_MAX,
   valuesMax: number = Infinity,
 ): Json {
   return new Parser(text, depthMax, valuesMax).document();
@@ -74,14 +74,14 @@ export function exactJsonText(value: unknown, options?: { readonly sorted: boole
 }
 
 /** The number `sign × digits × 10^exponent`. The digits neither begin nor end with a zero. */
-export interface Decimal {
+export interface DecimalDigitsAndExponent {
   readonly sign: number;
   readonly digits: string;
   readonly exponent: number;
 }
 
 /** Splits a number into digits and exponent. A double counts as its shortest text, so 0.1 is exactly one tenth. */
-export function decimalOf(number: number | ExactNumber): Decimal {
+export function decimalOf(number: number | ExactNumber): DecimalDigitsAndExponent {
   const text = typeof number === 'number' ? String(number) : number.text;
   const [, whole = '', fraction = '', power = '0'] = /(\d+)\.?(\d*)(?:e(.*))?/i.exec(text) ?? [];
   const all = whole + fraction;
@@ -156,7 +156,11 @@ class Parser {
       const name = this.#string();
       this.#values++;
       if (!this.#take(':')) this.#expected('":"');
-      setOwn(object, name, this.#value(depth + 1, sought?.[depth] === name ? sought : undefined));
+      setOwnProperty(
+        object,
+        name,
+        this.#value(depth + 1, sought?.[depth] === name ? sought : undefined),
+      );
     } while (this.#take(','));
     return this.#take('}') ? object : this.#expected('"," or "}"');
   }

@@ -3,10 +3,10 @@ import { parseAvro } from './avro/parse.ts';
 import { parseJsonSchema } from './json/parse.ts';
 import { parseProtobuf } from './protobuf/parse.ts';
 import { SchemaError } from './schema.ts';
-import type { ParseOptions, Schema, SchemaSource, SchemaType } from './schema.ts';
+import type { SchemaParseOptions, Schema, SchemaSource, SchemaType } from './schema.ts';
 import { uncheckedSchema } from './unchecked.ts';
 
-type Parser = (source: SchemaSource, options?: ParseOptions) => Schema;
+type Parser = (source: SchemaSource, options?: SchemaParseOptions) => Schema;
 
 const PARSERS: Record<SchemaType, Parser> = {
   AVRO: parseAvro,
@@ -18,13 +18,13 @@ const PARSERS: Record<SchemaType, Parser> = {
 export function parseSchema(
   type: SchemaType,
   source: SchemaSource,
-  options?: ParseOptions,
+  options?: SchemaParseOptions,
 ): Schema {
   return source.unchecked ? uncheckedSchema(type, source) : PARSERS[type](source, options);
 }
 
 /** Like `parseSchema`, but does not throw for an invalid schema. It returns one that is marked `unchecked`. */
-export function parseImported(type: SchemaType, source: SchemaSource): Schema {
+export function parseImportedSchema(type: SchemaType, source: SchemaSource): Schema {
   try {
     return parseSchema(type, source);
   } catch (error) {

@@ -9,9 +9,9 @@
  * or more, so only the schema can tell the two apart.
  */
 import { Buffer } from 'node:buffer';
-import { DEPTH_MAX } from './limits.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from './limits.ts';
 import { PayloadError } from './schema.ts';
-import type { Payload, Schema, SchemaType } from './schema.ts';
+import type { SchemaPayload, Schema, SchemaType } from './schema.ts';
 
 export const SCHEMA_ID_HEADERS = { key: '__key_schema_id', value: '__value_schema_id' } as const;
 export type RecordPart = keyof typeof SCHEMA_ID_HEADERS;
@@ -29,7 +29,8 @@ const TAG_MIN = 8;
 /** Reads the schema id from the record's schema id header if it has one, or else from the first bytes of `data`. */
 export function schemaIdOf(data: Uint8Array, header?: Uint8Array): SchemaId | undefined {
   const from = header ?? data;
-  if (from[0] === 1 && from.length >= GUID_BYTES) return guidOf(from.subarray(1, GUID_BYTES));
+  if (from[0] === 1 && from.length >= GUID_BYTES)
+    return schemaGuidFromBytes(from.subarray(1, GUID_BYTES));
   if (from[0] !== 0 || from.length < ID_BYTES) return undefined;
   let id = 0;
   for (let at = 1; at < ID_BYTES; at++) id = (id << 8) | (from[at] ?? 0);
@@ -37,7 +38,11 @@ export function schemaIdOf(data: Uint8Array, header?: Uint8Array): SchemaId | un
 }
 
 /** Strips the schema id that `schemaIdOf` has found. Throws a `PayloadError` for invalid message indexes. */
-export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Array): Payload {
+export function stripSchemaIdPrefix(
+  type: SchemaType,
+  data: Uint8Array,
+  header?: Uint8Array,
+): SchemaPayload {
   const from = header ?? data;
   const cursor = { from, at: from[0] === 0 ? ID_BYTES : GUID_BYTES };
   const message = type === 'PROTOBUF' ? readIndexes(cursor) : NO_INDEXES;
@@ -60,16 +65,16 @@ export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Arra
  * Handles Protobuf payloads from KafkaJS, which writes no message indexes after the schema id. If
  * the bytes that were read as indexes match no message of the schema, they are part of the data.
  */
-export const repairMissingIndexes = (
-  payload: Payload,
+export const repairMissingProtobufIndexes = (
+  payload: SchemaPayload,
   writer: Pick<Schema, 'recordName'>,
-): Payload =>
+): SchemaPayload =>
   payload.unindexed === undefined || writer.recordName(payload.message) !== undefined
     ? payload
     : { bytes: payload.unindexed, message: FIRST_MESSAGE };
 
 /** Encodes a schema id and message indexes, for a header's value or as the prefix of a payload. */
-export function encodeFrameHeader(id: SchemaId, message: readonly number[]): Uint8Array {
+export function encodeSchemaIdPrefix(id: SchemaId, message: readonly number[]): Uint8Array {
   const head =
     typeof id === 'number'
       ? [0, id >>> 24, id >>> 16, id >>> 8, id]
@@ -85,10 +90,10 @@ export function encodeFrameHeader(id: SchemaId, message: readonly number[]): Uin
   return new Uint8Array(head);
 }
 
-export const framed = (id: number, { bytes, message }: Payload): Uint8Array =>
-  Buffer.concat([encodeFrameHeader(id, message), bytes]);
+export const withSchemaIdPrefix = (id: number, { bytes, message }: SchemaPayload): Uint8Array =>
+  Buffer.concat([encodeSchemaIdPrefix(id, message), bytes]);
 
-export const guidOf = (bytes: Uint8Array): string =>
+export const schemaGuidFromBytes = (bytes: Uint8Array): string =>
   Buffer.from(bytes)
     .toString('hex')
     .replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
@@ -99,7 +104,7 @@ interface Cursor {
 }
 
 function readIndexes(cursor: Cursor): readonly number[] {
-  const count = readIndex(cursor, DEPTH_MAX);
+  const count = readIndex(cursor, SCHEMA_NESTING_DEPTH_MAX);
   if (count === 0) return FIRST_MESSAGE;
   const indexes = [];
   while (indexes.length < count) indexes.push(readIndex(cursor, Infinity));

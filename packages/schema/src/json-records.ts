@@ -1,9 +1,14 @@
 /** Converts keys and values to and from JSON, for tools that know no schema beforehand. The formats are loaded on first use. */
 import { Buffer, isUtf8 } from 'node:buffer';
-import { SCHEMA_ID_HEADERS, framed, payloadOf, schemaIdOf } from './framing.ts';
+import {
+  SCHEMA_ID_HEADERS,
+  withSchemaIdPrefix,
+  stripSchemaIdPrefix,
+  schemaIdOf,
+} from './framing.ts';
 import type { RecordPart, SchemaId } from './framing.ts';
 import { PayloadError } from './schema.ts';
-import type { Payload, Schema, SchemaSource, SchemaType } from './schema.ts';
+import type { SchemaPayload, Schema, SchemaSource, SchemaType } from './schema.ts';
 
 const CACHED_SCHEMAS_MAX = 1_000;
 
@@ -37,10 +42,10 @@ interface Writer {
 }
 
 /** Splits a key or value into schema and payload, if it has an id. Throws a `PayloadError` for an unknown id. */
-export type Unframe = (
+export type SchemaPayloadSplitter = (
   record: RawRecord,
   part: RecordPart,
-) => (Writer & { readonly payload: Payload }) | undefined;
+) => (Writer & { readonly payload: SchemaPayload }) | undefined;
 
 /** A `catch` handler that turns RESOURCE_NOT_FOUND into undefined, and rethrows every other error. */
 export function undefinedIfNotFound(error: unknown): undefined {
@@ -58,7 +63,10 @@ export class WriterSchemas {
   }
 
   /** Fetches the records' schemas up front, so that a registry failure is not mistaken for a bad record. */
-  async load(records: readonly RawRecord[], parts: readonly RecordPart[]): Promise<Unframe> {
+  async load(
+    records: readonly RawRecord[],
+    parts: readonly RecordPart[],
+  ): Promise<SchemaPayloadSplitter> {
     const writers = new Map<string, Writer | undefined>();
     for (const record of records)
       for (const part of parts) {
@@ -76,7 +84,10 @@ export class WriterSchemas {
           path: '',
           message: `the registry has no schema with the id ${id}`,
         });
-      return { ...writer, payload: payloadOf(writer.schema.type, data, headerOf(record, part)) };
+      return {
+        ...writer,
+        payload: stripSchemaIdPrefix(writer.schema.type, data, headerOf(record, part)),
+      };
     };
   }
 
@@ -94,7 +105,7 @@ export class WriterSchemas {
 }
 
 /** Removes the header `__key_schema_id` or `__value_schema_id`, for a key or value that was re-encoded. */
-export const withoutIdHeader = <Header extends readonly [string, unknown]>(
+export const withoutSchemaIdHeader = <Header extends readonly [string, unknown]>(
   headers: readonly Header[],
   part: RecordPart,
 ): Header[] => headers.filter(([name]) => name !== SCHEMA_ID_HEADERS[part]);
@@ -114,7 +125,7 @@ export function parseSchemaChoice(text: string): SubjectQuery & { readonly messa
 export type SchemaEncoder = (data: Uint8Array | string) => Uint8Array;
 
 /** Returns an encoder for the schema that `choice` names as `SUBJECT@VERSION#MESSAGE`. */
-export async function encoderOf(
+export async function schemaEncoderFor(
   get: GetSchema,
   topic: string,
   part: RecordPart,
@@ -129,7 +140,10 @@ export async function encoderOf(
   const { hasCanonicalKeys, keyFromJson } = await import('./key-form.ts');
   const isCanonical = part === 'key' && hasCanonicalKeys(metadata);
   const encode = (json: string): Uint8Array =>
-    framed(id, isCanonical ? keyFromJson(schema, json, message) : schema.fromJson(json, message));
+    withSchemaIdPrefix(
+      id,
+      isCanonical ? keyFromJson(schema, json, message) : schema.fromJson(json, message),
+    );
   return (data) => {
     if (typeof data !== 'string' && !isUtf8(data))
       throw new PayloadError({ path: '', message: 'it is not UTF-8 text' });

@@ -14,60 +14,62 @@ import {
   parseExactJson,
 } from './exact-json.ts';
 import type { Json } from './exact-json.ts';
-import { WorkBudget } from './json/budget.ts';
-import { compile } from './json/compile.ts';
+import { SchemaWorkBudget } from './json/budget.ts';
+import { compileJsonSchema } from './json/compile.ts';
 import type { SchemaNode } from './json/node.ts';
-import { decode, isRecord, payloadOfText } from './json/payload.ts';
-import { tooComplex } from './json/validate.ts';
-import { DEPTH_MAX } from './limits.ts';
+import { decodeJsonPayload, isPlainJsonObject, payloadOfText } from './json/payload.ts';
+import { budgetErrorToFinding } from './json/validate.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from './limits.ts';
 import { PayloadError } from './schema.ts';
-import type { Payload, Schema, SchemaSource } from './schema.ts';
+import type { SchemaPayload, Schema, SchemaSource } from './schema.ts';
 
-export { sourceOf } from './json/compile.ts';
+export { jsonSchemaSourceOf } from './json/compile.ts';
 
 const PROPERTY = 'relevo.key.form';
-export const CANONICAL_KEYS: string = JSON.stringify({ properties: { [PROPERTY]: 'canonical' } });
+export const CANONICAL_KEYS_METADATA: string = JSON.stringify({
+  properties: { [PROPERTY]: 'canonical' },
+});
 
 export const hasCanonicalKeys = (metadata = ''): boolean =>
   metadata.includes(PROPERTY) && JSON.parse(metadata).properties?.[PROPERTY] === 'canonical';
 
 /** Encodes a record key from JSON text. It orders properties and map entries, so that equal keys get equal bytes. */
-export function keyFromJson(schema: Schema, json: string, message?: string): Payload {
+export function keyFromJson(schema: Schema, json: string, message?: string): SchemaPayload {
   const payload = schema.fromJson(json, message);
   if (schema.canonicalKey) return schema.canonicalKey(payload);
-  const value = parseExactJson(json, 2 * (DEPTH_MAX + 1), Infinity);
+  const value = parseExactJson(json, 2 * (SCHEMA_NESTING_DEPTH_MAX + 1), Infinity);
   return schema.fromJson(exactJsonText(value, { sorted: true }), message);
 }
 
 /** Deep-copies an Avro or Protobuf value, and sorts the entries of each map by key. */
 export function withSortedMaps<Value>(value: Value): Value {
   if (Array.isArray(value)) return value.map(withSortedMaps) as Value;
-  if (!isRecord(value)) return value;
+  if (!isPlainJsonObject(value)) return value;
   const names = Object.keys(value).sort();
   const copy = Object.fromEntries(names.map((name) => [name, withSortedMaps(value[name])]));
   return Object.setPrototypeOf(copy, Object.getPrototypeOf(value));
 }
 
 /** Returns a function that rewrites a JSON record key without spaces, with its properties in the schema's order. */
-export function jsonKeyWriter(source: SchemaSource): (payload: Payload) => Payload {
+export function jsonKeyWriter(source: SchemaSource): (payload: SchemaPayload) => SchemaPayload {
   // Skip compiling regexes: we only need the schema for the order of its properties.
-  const { root } = compile(source, { compilePattern: () => () => true });
+  const { root } = compileJsonSchema(source, { compilePattern: () => () => true });
   return (payload) => canonicalJsonKey(root, payload);
 }
 
-export function canonicalJsonKey(root: SchemaNode, payload: Payload): Payload {
-  const { value } = decode(payload);
+export function canonicalJsonKey(root: SchemaNode, payload: SchemaPayload): SchemaPayload {
+  const { value } = decodeJsonPayload(payload);
   try {
-    return payloadOfText(textOf(value, [root], new WorkBudget()));
+    return payloadOfText(textOf(value, [root], new SchemaWorkBudget()));
   } catch (error) {
-    throw new PayloadError(tooComplex(error));
+    throw new PayloadError(budgetErrorToFinding(error));
   }
 }
 
 function textOf(
   value: Json,
   schemas: readonly (SchemaNode | undefined)[],
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
 ): string {
   budget.spend(schemas.length);
   if (value instanceof ExactNumber) return numberText(value);

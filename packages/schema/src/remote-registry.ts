@@ -1,9 +1,9 @@
 /** Downloads all schemas and settings from a Confluent-compatible registry, using the caller's HTTP function. */
 import {
-  CONTEXT_SETTING,
-  contextName,
-  contextOf,
-  qualifyReferences,
+  SCHEMA_CONTEXT_SETTING,
+  schemaContextName,
+  schemaContextOfSubject,
+  qualifySchemaReferences,
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import { isJsonObject } from './exact-json.ts';
@@ -12,18 +12,18 @@ import type { JsonObject } from './exact-json.ts';
 /** Resolves to the JSON of the answer, or to undefined after a 404. Rejects after any other failure. */
 export type GetJson = (path: string) => Promise<unknown>;
 
-export interface VersionName {
+export interface SubjectAndVersion {
   readonly subject: string;
   readonly version: number;
 }
 
-export interface RemoteVersion extends VersionName {
+export interface RemoteSchemaVersion extends SubjectAndVersion {
   readonly id: number;
   /** The schema's GUID, or an empty string from an older registry. */
   readonly guid: string;
   readonly type: string;
   readonly text: string;
-  readonly references: readonly (VersionName & { readonly name: string })[];
+  readonly references: readonly (SubjectAndVersion & { readonly name: string })[];
   /** The version's metadata as JSON, or an empty string. The same holds for `ruleSet`. */
   readonly metadata: string;
   readonly ruleSet: string;
@@ -31,14 +31,16 @@ export interface RemoteVersion extends VersionName {
 }
 
 /** The settings of a subject or context. An empty string means that the setting is inherited. */
-export type RemoteSettings = Readonly<Record<'compatibility' | 'mode' | 'normalize', string>>;
+export type RemoteSubjectSettings = Readonly<
+  Record<'compatibility' | 'mode' | 'normalize', string>
+>;
 
 export interface RemoteRegistry {
   /** What the subjects of each context inherit. The default context comes first. */
-  readonly defaults: ReadonlyMap<string, RemoteSettings>;
-  readonly subjects: ReadonlyMap<string, RemoteSettings>;
+  readonly defaults: ReadonlyMap<string, RemoteSubjectSettings>;
+  readonly subjects: ReadonlyMap<string, RemoteSubjectSettings>;
   /** All versions, each after the earlier ones of its subject and after those that it refers to, if they exist. */
-  readonly versions: readonly RemoteVersion[];
+  readonly versions: readonly RemoteSchemaVersion[];
   /** Descriptions of what the remote registry uses but Relevo does not support, such as encryption keys. */
   readonly unsupported: readonly string[];
 }
@@ -55,20 +57,20 @@ const PAGES_MAX = 1_000;
 const PAGE_SIZE = 1_000;
 const MODES = /^(|READWRITE|READONLY|READONLY_OVERRIDE|IMPORT)$/;
 
-export const versionText = ({ subject, version }: VersionName): string =>
+export const subjectVersionText = ({ subject, version }: SubjectAndVersion): string =>
   `${subject} version ${version}`;
 
-export async function readRegistry(
+export async function readRemoteSchemaRegistry(
   get: GetJson,
   isWanted: (subject: string) => boolean,
 ): Promise<RemoteRegistry> {
   const names = (await subjectNames(get)).filter(isWanted);
   const unsupported: string[] = [];
-  const defaults = new Map<string, RemoteSettings>();
-  for (const context of new Set(['', ...names.map(contextOf)]))
+  const defaults = new Map<string, RemoteSubjectSettings>();
+  for (const context of new Set(['', ...names.map(schemaContextOfSubject)]))
     defaults.set(context, await settingsOf(get, context, unsupported));
-  const subjects = new Map<string, RemoteSettings>();
-  const histories: RemoteVersion[][] = [];
+  const subjects = new Map<string, RemoteSubjectSettings>();
+  const histories: RemoteSchemaVersion[][] = [];
   for (let at = 0; at < names.length; at += CONCURRENT_SUBJECTS) {
     const reading = names.slice(at, at + CONCURRENT_SUBJECTS).map(async (name) => {
       subjects.set(name, await settingsOf(get, name, unsupported));
@@ -91,18 +93,18 @@ export async function fetchSchemaIds(get: GetJson): Promise<Index | undefined> {
 
 /** Warns of subjects in a named registry context that share a name and schema id with one in the default context. */
 export function shadowedSubjects(
-  versions: readonly Pick<RemoteVersion, 'subject' | 'id'>[],
+  versions: readonly Pick<RemoteSchemaVersion, 'subject' | 'id'>[],
 ): string[] {
   const all = new Set(versions.map(({ subject, id }) => `${subject} ${id}`));
   const shadowed = versions
     .filter(
       ({ subject, id }) =>
-        contextOf(subject) !== '' && all.has(`${unqualifiedSubject(subject)} ${id}`),
+        schemaContextOfSubject(subject) !== '' && all.has(`${unqualifiedSubject(subject)} ${id}`),
     )
     .map(({ subject }) => subject);
   return [...new Set(shadowed)].map(
     (subject) =>
-      `${subject} shares ids with ${unqualifiedSubject(subject)}, which readers prefer: set ${CONTEXT_SETTING}=${contextName(contextOf(subject))} on topics that use the former`,
+      `${subject} shares ids with ${unqualifiedSubject(subject)}, which readers prefer: set ${SCHEMA_CONTEXT_SETTING}=${schemaContextName(schemaContextOfSubject(subject))} on topics that use the former`,
   );
 }
 
@@ -143,7 +145,7 @@ async function settingsOf(
   get: GetJson,
   subject: string,
   unsupported: string[],
-): Promise<RemoteSettings> {
+): Promise<RemoteSubjectSettings> {
   const read = async (route: string): Promise<JsonObject> => {
     const query = unqualifiedSubject(subject) === '' ? '?defaultToGlobal=true' : '';
     const path = subject === '' ? route : `${route}/${encodeURIComponent(subject)}${query}`;
@@ -162,13 +164,13 @@ async function settingsOf(
   };
 }
 
-async function versionsOf(get: GetJson, subject: string): Promise<RemoteVersion[]> {
+async function versionsOf(get: GetJson, subject: string): Promise<RemoteSchemaVersion[]> {
   const list = `/subjects/${encodeURIComponent(subject)}/versions`;
   // A version counts as deleted if it is in `all` but not in `live`. Fetch `live` second, so that a
   // version registered between the two requests does not look deleted.
   const all = listOf(list, await get(`${list}?deleted=true`), isInteger);
   const live = new Set(listOf(list, (await get(list)) ?? [], isInteger));
-  const versions: RemoteVersion[] = [];
+  const versions: RemoteSchemaVersion[] = [];
   for (const version of all.sort((a, b) => a - b)) {
     const path = `${list}/${version}?deleted=true`;
     const answer = expected(path, await get(path), isJsonObject);
@@ -198,18 +200,18 @@ const jsonOf = (value: unknown): string =>
   JSON.stringify(value, (_, each: unknown) => each ?? undefined) ?? '';
 
 /** Sorts versions so that each follows its references. Versions in a cycle of references come last. */
-function ordered(histories: RemoteVersion[][]): RemoteVersion[] {
-  const waiting = new Set(histories.flat().map(versionText));
-  const isReady = ({ subject, references }: RemoteVersion): boolean =>
-    !qualifyReferences(contextOf(subject), references).some((reference) =>
-      waiting.has(versionText(reference)),
+function ordered(histories: RemoteSchemaVersion[][]): RemoteSchemaVersion[] {
+  const waiting = new Set(histories.flat().map(subjectVersionText));
+  const isReady = ({ subject, references }: RemoteSchemaVersion): boolean =>
+    !qualifySchemaReferences(schemaContextOfSubject(subject), references).some((reference) =>
+      waiting.has(subjectVersionText(reference)),
     );
-  const order: RemoteVersion[] = [];
+  const order: RemoteSchemaVersion[] = [];
   for (let before = -1; order.length > before;) {
     before = order.length;
     for (const history of histories)
       for (; history[0] !== undefined && isReady(history[0]); history.shift()) {
-        waiting.delete(versionText(history[0]));
+        waiting.delete(subjectVersionText(history[0]));
         order.push(history[0]);
       }
   }

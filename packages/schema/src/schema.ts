@@ -13,13 +13,13 @@ export interface SchemaSource {
   readonly unchecked?: string;
 }
 
-export interface ParseOptions {
+export interface SchemaParseOptions {
   /** Whether to also reject mistakes that other registries tolerate, such as invalid Avro names and defaults. */
   readonly strict?: boolean;
 }
 
 /** A key or value without its schema id; see `framing.ts`. */
-export interface Payload {
+export interface SchemaPayload {
   readonly bytes: Uint8Array;
   /** Protobuf's message indexes, such as `[0]` for the first message of the file. The other formats have none. */
   readonly message: readonly number[];
@@ -28,14 +28,14 @@ export interface Payload {
 }
 
 /** Something that is wrong with a value, or with a change of a schema. */
-export interface Finding {
+export interface SchemaFinding {
   /** The field, such as `items[2].price`. Empty: the whole value. */
   readonly path: string;
   /** What is wrong. It never quotes the value, because it reaches logs and people who may not read the topic. */
   readonly message: string;
 }
 
-export const findingText = ({ path, message }: Finding): string =>
+export const schemaFindingText = ({ path, message }: SchemaFinding): string =>
   path === '' ? message : `${path}: ${message}`;
 
 /** A parsed Avro, Protobuf or JSON schema. A `writer` schema passed to its methods must have the same format. */
@@ -54,23 +54,23 @@ export interface Schema {
   /** The full name of the Avro record or Protobuf message, or JSON Schema's `title`, for subject name strategies. */
   recordName(message: readonly number[]): string | undefined;
   /** Lists the reasons why this schema cannot read all data written with `writer`. Empty if it can. */
-  incompatibilities(writer: Schema): Finding[];
+  incompatibilities(writer: Schema): SchemaFinding[];
   /** Lists the fields where this schema would silently misread data written with `writer`, as by rounding it. */
-  warnings(writer: Schema): Finding[];
+  warnings(writer: Schema): SchemaFinding[];
   /** The first reason why the payload is invalid. Never throws. */
-  check(payload: Payload): Finding | undefined;
+  check(payload: SchemaPayload): SchemaFinding | undefined;
   /** The first reason why this schema cannot read one payload of `writer`. Never throws. */
-  checkRead(payload: Payload, writer: Schema): Finding | undefined;
+  checkRead(payload: SchemaPayload, writer: Schema): SchemaFinding | undefined;
   /**
    * Decodes a payload to JSON text without rounding numbers, or throws a `PayloadError`. With
    * `asRow`, Protobuf fields keep their .proto names, and unset ones appear as their default or
    * null.
    */
-  toJson(payload: Payload, options?: { readonly asRow?: boolean }): string;
+  toJson(payload: SchemaPayload, options?: { readonly asRow?: boolean }): string;
   /** The reverse of `toJson`. `message` names a Protobuf message; default: the first. Throws a `PayloadError`. */
-  fromJson(json: string, message?: string): Payload;
+  fromJson(json: string, message?: string): SchemaPayload;
   /** Rewrites a valid key in the canonical form of `key-form.ts`. Only JSON Schema has this method. */
-  canonicalKey?(payload: Payload): Payload;
+  canonicalKey?(payload: SchemaPayload): SchemaPayload;
 }
 
 /** Returns the schema to use in a compatibility check, or an error text if Relevo cannot parse the schema. */
@@ -88,10 +88,10 @@ export class SchemaError extends Error {
 /** A key or value does not fit its schema. */
 export class PayloadError extends Error {
   override readonly name = 'PayloadError';
-  readonly finding: Finding;
+  readonly finding: SchemaFinding;
 
-  constructor(finding: Finding, options?: ErrorOptions) {
-    super(findingText(finding), options);
+  constructor(finding: SchemaFinding, options?: ErrorOptions) {
+    super(schemaFindingText(finding), options);
     this.finding = finding;
   }
 }

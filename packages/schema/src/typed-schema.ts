@@ -1,5 +1,5 @@
 /** The client's interface to a schema: its TypeScript types, the text to register, and how to encode and decode. */
-import type { Finding, Payload, SchemaSource, SchemaType } from './schema.ts';
+import type { SchemaFinding, SchemaPayload, SchemaSource, SchemaType } from './schema.ts';
 
 /** A schema's text, and the schemas that it references, which must be registered first. */
 export interface SchemaDefinition {
@@ -13,7 +13,7 @@ export interface SchemaDefinition {
 }
 
 /** Says where a value to be produced comes from, so that schema transforms are not applied to it twice. */
-export interface Forwarding {
+export interface ForwardedValueOrigin {
   /**
    * Where the value to produce comes from. `read`: it was consumed from a topic. `derived`: the
    * user's code computed it from a consumed value. `input` or `output`: the user has declared that
@@ -27,7 +27,7 @@ export interface Forwarding {
 }
 
 /** A field whose value a schema's transform changes but whose type it keeps, as from 500 (cents) to 5 (euros). */
-export interface Conversion {
+export interface SchemaTransformedField {
   readonly path: string;
   readonly output: unknown;
 }
@@ -38,13 +38,16 @@ export interface TypedSchema<In, Out = In> {
   /** The full name of the Avro record or Protobuf message, or the JSON Schema's `title`. */
   readonly recordName: string | undefined;
   /** Throws a `PayloadError` if the value does not fit. */
-  readonly encode: (value: In) => Payload;
+  readonly encode: (value: In) => SchemaPayload;
   /** Encodes a key without normalizing its property order, for topics whose keys are not in canonical form. */
-  readonly encodeAsSent?: (key: In) => Payload;
+  readonly encodeAsSent?: (key: In) => SchemaPayload;
   /** Undoes the schema's transforms on data from a consumed record, so that producing it does not repeat them. */
-  readonly inputOf?: (value: unknown, from: Forwarding) => unknown;
+  readonly inputOf?: (value: unknown, from: ForwardedValueOrigin) => unknown;
   /** Finds a field whose value the schema transforms without changing its type, as from cents to euros. */
-  readonly conversionOf?: (value: unknown, payload?: Payload) => Conversion | undefined;
+  readonly conversionOf?: (
+    value: unknown,
+    payload?: SchemaPayload,
+  ) => SchemaTransformedField | undefined;
   /** Whether the Avro or Protobuf schema has a map. Equal maps can encode differently, depending on entry order. */
   readonly hasMaps?: boolean;
   /**
@@ -54,12 +57,12 @@ export interface TypedSchema<In, Out = In> {
    */
   readonly reader: (
     writer: SchemaSource | undefined,
-    onDropped?: (finding: Finding) => void,
-  ) => (payload: Payload) => Out;
+    onDropped?: (finding: SchemaFinding) => void,
+  ) => (payload: SchemaPayload) => Out;
 }
 
 /** Source code that makes a `TypedSchema`, for `relevo schema types`. */
-export interface GeneratedCode {
+export interface GeneratedSchemaCode {
   /** The import statements that `code` needs. Duplicates among several schemas are removed. */
   readonly imports: readonly string[];
   /** Exports the type NAME and the constant NAMESchema. All other names that it declares begin with `NAME_`. */

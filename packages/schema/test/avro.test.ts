@@ -1,7 +1,7 @@
 import { describe, expect, expectTypeOf, test } from 'vitest';
 import { avro } from '@relevo/schema/avro/typed';
 import { parseSchema } from '@relevo/schema/formats';
-import { findingText } from '@relevo/schema/schema';
+import { schemaFindingText } from '@relevo/schema/schema';
 import type { TypedSchema } from '@relevo/schema/typed-schema';
 
 const fromText = (text: string, strict = true) =>
@@ -70,7 +70,7 @@ describe('schemas', () => {
     [['null', field('int')], field('string'), 'a: string cannot be read as int'],
     [['null', 'int'], 'string', 'no branch for string'],
   ])('%j cannot read %j', (reader, writer, cause) => {
-    expect(parse(reader).incompatibilities(parse(writer)).map(findingText)).toEqual([
+    expect(parse(reader).incompatibilities(parse(writer)).map(schemaFindingText)).toEqual([
       expect.stringContaining(cause),
     ]);
   });
@@ -91,7 +91,7 @@ describe('schemas', () => {
     [decimal(12, 2), decimal(9, 2), []],
   ])('%j reads %j with the warnings %j', (reader, writer, warnings) => {
     expect(parse(reader).incompatibilities(parse(writer))).toEqual([]);
-    expect(parse(reader).warnings(parse(writer)).map(findingText)).toEqual(
+    expect(parse(reader).warnings(parse(writer)).map(schemaFindingText)).toEqual(
       warnings.map((each) => expect.stringContaining(each)),
     );
   });
@@ -113,7 +113,7 @@ describe('payloads', () => {
     [field(['null', 'R']), `${'02'.repeat(200)}00`, 'deeper than 200 levels'],
   ])('%j refuses invalid bytes (%#)', (schema, hex, cause) => {
     const finding = parse(schema).check(payload(hex));
-    expect(finding && findingText(finding)).toContain(cause);
+    expect(finding && schemaFindingText(finding)).toContain(cause);
     expect(() => parse(schema).toJson(payload(hex))).toThrow(cause);
   });
 

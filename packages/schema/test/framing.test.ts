@@ -1,4 +1,4 @@
-import { framed, payloadOf } from '@relevo/schema/framing';
+import { withSchemaIdPrefix, stripSchemaIdPrefix } from '@relevo/schema/framing';
 import { parseSchema } from '@relevo/schema/formats';
 import { protobuf } from '@relevo/schema/protobuf/typed';
 import { expect, test } from 'vitest';
@@ -9,7 +9,10 @@ const source = { text, imports: [] };
 const schema = parseSchema('PROTOBUF', source);
 const read = protobuf({ text, references: [] }).reader(source);
 const asKafkaJsWrites = (json: string, name?: string) =>
-  payloadOf('PROTOBUF', framed(1, { ...schema.fromJson(json, name), message: [] }));
+  stripSchemaIdPrefix(
+    'PROTOBUF',
+    withSchemaIdPrefix(1, { ...schema.fromJson(json, name), message: [] }),
+  );
 
 // The last value also parses as four indexes.
 test.each([{}, { n: 1 }, { s: 'a' }, { n: 2, m: 2, s: 'bb' }])(
@@ -22,13 +25,15 @@ test.each([{}, { n: 1 }, { s: 'a' }, { n: 2, m: 2, s: 'bb' }])(
 );
 
 test('four indexes are not taken for a field', () => {
-  const data = framed(1, schema.fromJson('{"deep":true}', 'A.B.C.D'));
-  expect(schema.toJson(payloadOf('PROTOBUF', data))).toBe('{"deep":true}');
+  const data = withSchemaIdPrefix(1, schema.fromJson('{"deep":true}', 'A.B.C.D'));
+  expect(schema.toJson(stripSchemaIdPrefix('PROTOBUF', data))).toBe('{"deep":true}');
 });
 
 test('another message without indexes is refused, and so are unsigned indexes', () => {
   const payload = asKafkaJsWrites('{"deep":true}', 'A.B.C.D');
   expect(schema.check(payload)?.message).toContain('9');
   expect(() => read(payload)).toThrow('9');
-  expect(() => payloadOf('PROTOBUF', Uint8Array.of(0, 0, 0, 0, 1, 1, 1))).toThrow('indexes');
+  expect(() => stripSchemaIdPrefix('PROTOBUF', Uint8Array.of(0, 0, 0, 0, 1, 1, 1))).toThrow(
+    'indexes',
+  );
 });

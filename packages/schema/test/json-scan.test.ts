@@ -1,9 +1,9 @@
 /** The fast path must never accept what the parser and the validator refuse. */
-import { compile } from '#compiled/json/compile';
-import { compilePattern } from '#compiled/json/pattern';
-import { decode } from '#compiled/json/payload';
-import { isSurelyValid } from '#compiled/json/scan';
-import { check } from '#compiled/json/validate';
+import { compileJsonSchema } from '#compiled/json/compile';
+import { compileJsonSchemaPattern } from '#compiled/json/pattern';
+import { decodeJsonPayload } from '#compiled/json/payload';
+import { passesFastJsonSchemaScan } from '#compiled/json/scan';
+import { findJsonSchemaProblem } from '#compiled/json/validate';
 import { expect, test } from 'vitest';
 
 const properties = {
@@ -18,7 +18,10 @@ const TEXT =
 test.each([{}, { properties, required: ['a', 'b'], additionalProperties: { type: 'string' } }])(
   'it agrees on every change of one byte: %#',
   (schema) => {
-    const { root } = compile({ text: JSON.stringify(schema), imports: [] }, { compilePattern });
+    const { root } = compileJsonSchema(
+      { text: JSON.stringify(schema), imports: [] },
+      { compilePattern: compileJsonSchemaPattern },
+    );
     const whole = [...Buffer.from(TEXT)];
     const inserted = [[], ...Array.from({ length: 256 }, (_, byte) => [byte])];
     const accepted = whole
@@ -27,10 +30,14 @@ test.each([{}, { properties, required: ['a', 'b'], additionalProperties: { type:
         ...inserted.flatMap((bytes) => [0, 1].map((cut) => whole.toSpliced(at, cut, ...bytes))),
       ])
       .map((bytes) => Buffer.from(bytes))
-      .filter((bytes) => isSurelyValid(root, bytes));
+      .filter((bytes) => passesFastJsonSchemaScan(root, bytes));
     expect(accepted.length).toBeGreaterThan(500);
     expect(
-      accepted.filter((bytes) => check(root, decode({ bytes, message: [] }).value)).map(String),
+      accepted
+        .filter((bytes) =>
+          findJsonSchemaProblem(root, decodeJsonPayload({ bytes, message: [] }).value),
+        )
+        .map(String),
     ).toEqual([]);
   },
 );

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { ExactNumber, exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
-import { findingText } from '@relevo/schema/schema';
+import { schemaFindingText } from '@relevo/schema/schema';
 import {
   DRAFT_2020 as $schema,
   judgePairs,
@@ -19,7 +19,7 @@ const closed = (properties: object, required: string[] = []) => ({
 });
 const event = (kind: string, more = {}) => closed({ kind: { const: kind }, ...more }, ['kind']);
 const verdict = (schema: unknown, json: unknown): string =>
-  findingText(parsed(schema).check(payload(json)) ?? { path: '', message: 'passes' });
+  schemaFindingText(parsed(schema).check(payload(json)) ?? { path: '', message: 'passes' });
 
 test('exact JSON keeps digits, and takes __proto__ as a name', () => {
   const text = '{"__proto__":{"a":1},"n":[9007199254740993,0.10000000000000000001,1e-999,0.1]}';
@@ -187,9 +187,9 @@ describe('compatibility', () => {
     'a wider schema passes, and the way back is refused with the reason: %#',
     (narrow, wide, message) => {
       expect(parsed(wide).incompatibilities(parsed(narrow))).toEqual([]);
-      expect(parsed(narrow).incompatibilities(parsed(wide)).map(findingText).join()).toContain(
-        message,
-      );
+      expect(
+        parsed(narrow).incompatibilities(parsed(wide)).map(schemaFindingText).join(),
+      ).toContain(message);
     },
   );
 

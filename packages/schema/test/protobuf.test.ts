@@ -2,10 +2,10 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';
 import { describe, expect, test } from 'vitest';
-import { compile } from '#compiled/protobuf/compile';
+import { compileProtoSchema } from '#compiled/protobuf/compile';
 import { parseProtobuf } from '#compiled/protobuf/parse';
 import { protobuf } from '#compiled/protobuf/typed';
-import { findingText, SchemaError } from '#compiled/schema';
+import { schemaFindingText, SchemaError } from '#compiled/schema';
 import { defined } from '@relevo/base/assert';
 
 const P3 = 'syntax = "proto3";\n';
@@ -168,8 +168,10 @@ describe('compatibility', () => {
     ['int32 a = 1;', 'optional int32 a = 1 [default = 5];', '', 'the default changes'],
     ['enum E { X = 0; } E e = 1;', 'enum E { Y = 0; X = 1; } E e = 1;', '', '0 is read as Y'],
   ])('%s → %s', (from, to, refusal, warning) => {
-    expect(version(to).incompatibilities(version(from)).map(findingText)).toEqual(exactly(refusal));
-    expect(version(to).warnings(version(from)).map(findingText)).toEqual(exactly(warning));
+    expect(version(to).incompatibilities(version(from)).map(schemaFindingText)).toEqual(
+      exactly(refusal),
+    );
+    expect(version(to).warnings(version(from)).map(schemaFindingText)).toEqual(exactly(warning));
   });
 
   test('imported messages are compared too', () => {
@@ -200,7 +202,7 @@ describe('payloads', () => {
     ['2802', 'gift: the number is out of range for bool'],
     ['00', 'a field number is invalid'],
   ])('refuses %s', (hex, finding) => {
-    expect(findingText(defined(order.check(payload(hex)), 'a finding'))).toBe(finding);
+    expect(schemaFindingText(defined(order.check(payload(hex)), 'a finding'))).toBe(finding);
     expect(() => order.toJson(payload(hex))).toThrow(finding);
   });
 
@@ -240,7 +242,7 @@ describe('payloads', () => {
 
 describe('typed schemas', () => {
   const descOf = (text: string, imports?: Record<string, string>) =>
-    defined(compile(source(text, imports)).file.messages[0], 'a message');
+    defined(compileProtoSchema(source(text, imports)).file.messages[0], 'a message');
   const desc = descOf(ORDER);
   const typed = protobuf(desc);
 

@@ -1,5 +1,5 @@
 /** Schemas that Confluent's registry accepts, although they break the rules of their format. */
-import { parseImported, parseSchema } from '@relevo/schema/formats';
+import { parseImportedSchema, parseSchema } from '@relevo/schema/formats';
 import { schemaForComparison } from '@relevo/schema/schema';
 import { expect, test } from 'vitest';
 
@@ -40,7 +40,7 @@ test.each([
   'option fast = true; message M { int32 n = 1; }',
   'import "validate/validate.proto"; message M { int32 n = 1 [(validate.rules).int32.gt = 0]; }',
 ])('unknown options keep no record from being read or compared: %s', (text) => {
-  const schema = parseImported('PROTOBUF', proto(text));
+  const schema = parseImportedSchema('PROTOBUF', proto(text));
   expect(schema.unchecked.reason).toMatch(/not declared|not built in/);
   expect(schema.canonical).toBe(proto(text).text);
   expect(schema.toJson(SEVEN)).toBe('{"n":7}');
@@ -52,7 +52,7 @@ test.each([
 test.each(['(?i)abc', 'a++'])(
   "JSON is read although Java's pattern %s cannot be checked",
   (pattern) => {
-    const schema = parseImported('JSON', source(JSON.stringify({ title: 'T', pattern })));
+    const schema = parseImportedSchema('JSON', source(JSON.stringify({ title: 'T', pattern })));
     expect(schemaForComparison(schema)).toMatch(/is unchecked .*pattern/);
     expect([schema.recordName([]), schema.toJson(schema.fromJson('"x"'))]).toEqual(['T', '"x"']);
     expect(schema.check(SEVEN)).toBeDefined();
@@ -64,5 +64,5 @@ test.each([
   ['AVRO', source('{')],
   ['PROTOBUF', proto('message M { Unknown n = 1; }')],
 ] as const)('%s whose types are unknown is not guessed at', (type, given) => {
-  expect(() => parseImported(type, given).toJson(SEVEN)).toThrow('the schema is unchecked');
+  expect(() => parseImportedSchema(type, given).toJson(SEVEN)).toThrow('the schema is unchecked');
 });

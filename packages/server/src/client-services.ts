@@ -7,17 +7,17 @@ import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import type { Ports } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { createGroupServices } from '@relevo/groups/create-group-services';
 import { LagHistory } from '@relevo/groups/lag-history';
 import { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
-import { createHttpDoor } from '@relevo/http-server/door/http-door';
-import { createInspection } from '@relevo/http-server/inspection/create-inspection';
-import { createStatelessServices } from '@relevo/http-server/stateless/create-stateless';
-import { createKafkaDoor } from '@relevo/kafka-server/kafka-door';
+import { createHttpApiServer } from '@relevo/http-server/door/http-door';
+import { createInspectionServices } from '@relevo/http-server/inspection/create-inspection';
+import { createHttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
+import { createKafkaProtocolServer } from '@relevo/kafka-server/kafka-door';
 import { MqttDoor } from '@relevo/mqtt/door/mqtt-door';
 import { createMqtt } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeComponent } from '@relevo/node/component';
@@ -32,7 +32,7 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import type { WrongClock } from '@relevo/node/peers/calls/inspection';
+import type { SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
 import { createJobNames } from '@relevo/queues/names/create-job-names';
 import { createSchedules } from '@relevo/queues/schedules/create-schedules';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
@@ -58,8 +58,8 @@ import { RequestRouter } from '@relevo/services/core/request-router';
 import type { DeletedTopicService } from '@relevo/services/core/deleted-topic-service';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { createIdempotentSends } from '@relevo/services/relay/create-idempotent-sends';
-import { createRelay } from '@relevo/services/relay/create-relay';
-import { createSchemas } from '@relevo/services/schemas/create-schemas';
+import { createLeaderRelay } from '@relevo/services/relay/create-relay';
+import { createSchemaServices } from '@relevo/services/schemas/create-schemas';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { createTransactionCoordinators } from '@relevo/transactions/coordinator/create-transactions';
 import { createTransactionServices } from '@relevo/transactions/services/create-transaction-services';
@@ -71,14 +71,14 @@ import { queuesOverGrpc } from './grpc/queue-door.ts';
 import { schedulesOverGrpc } from './grpc/schedules-door.ts';
 import { schemasOverGrpc } from './grpc/schemas-door.ts';
 import { transactionsOverGrpc } from './grpc/transaction-door.ts';
-import type { StartOptions } from './node-types.ts';
+import type { NodeStartOptions } from './node-types.ts';
 import { createMirrorServices } from './mirrors/create-mirror-services.ts';
-import { localSettings } from './mirrors/local-settings.ts';
-import { localCoordinators } from './mirrors/local-state.ts';
+import { settingsForMirrorComparison } from './mirrors/local-settings.ts';
+import { mirrorTargetCoordinators } from './mirrors/local-state.ts';
 
 /** The dependencies of the services that a broker offers to clients. */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly expiry: ExpiryClock;
   readonly brokerCalls: BrokerCalls;
   readonly image: () => ClusterImage;
@@ -100,7 +100,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly topics: TopicMetadataService;
   readonly logs: LogDirs;
   readonly topicDefaults: TopicSettings;
-  readonly wrongClocks: () => readonly WrongClock[];
+  readonly wrongClocks: () => readonly SkewedMachineClock[];
 }
 
 /** The basic dependencies, such as the clock and the cluster metadata, that every client service gets. */
@@ -141,7 +141,7 @@ type Built<Name extends keyof Services> = Pick<Services, Name>;
 export function clientServices(
   config: NodeConfig,
   node: ClientServicesDeps,
-  options: StartOptions,
+  options: NodeStartOptions,
 ): NodeComponent[] {
   const { partitions, controller, fetchBudget, brokerCalls, topics } = node;
   const env = environmentOf(node);
@@ -264,7 +264,7 @@ function buildServices(wiring: Wiring): Services {
 
 function buildSchemas({ node, nodeId, env }: Wiring) {
   const { brokerCalls, freshness, controller, access } = node;
-  const { component, payloadChecks, ...registry } = createSchemas({
+  const { component, payloadChecks, ...registry } = createSchemaServices({
     ...withLimitedLog(env),
     nodeId,
     access,
@@ -298,7 +298,7 @@ function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
 function buildRelay({ config, node, env }: Wiring, built: Built<'schemas' | 'records'>) {
   const { brokerCalls, freshness, access, fetchBudget, topicDefaults } = node;
   const { payloadChecks } = built.schemas;
-  const { relay, leaders } = createRelay({
+  const { relay, leaders } = createLeaderRelay({
     ...env,
     ...built.records.services,
     brokerCalls,
@@ -491,7 +491,7 @@ function buildMirrors(
     offsets,
     groups,
     securityAdmin,
-    localState: localCoordinators({
+    localState: mirrorTargetCoordinators({
       ...built.records.coordinatorDeps,
       controller,
       access,
@@ -500,7 +500,7 @@ function buildMirrors(
     registryGet: node.registryGet,
     sourceLogins: node.sourceLogins,
     awsIdentityHosts: node.settings.configured['mirror.aws.identity.hosts'],
-    localSettings: localSettings(node.settings),
+    localSettings: settingsForMirrorComparison(node.settings),
   });
   return {
     ...services,
@@ -515,7 +515,7 @@ function buildStateless(
   const { admin } = node;
   const { relay, offsets, keyedSends } = built.relay;
   const { workerDeps, sharesOfLeaders } = built.queues;
-  const { component, ...services } = createStatelessServices({
+  const { component, ...services } = createHttpConsumeServices({
     ...built.records.coordinatorDeps,
     ...workerDeps,
     offsets,
@@ -570,7 +570,7 @@ function buildInspection(
   const { lagHistory } = built.groups;
   const { groupService, groupAdmin } = built.groups.services;
   const { pages, recordCodec } = built.stateless.services;
-  return createInspection({
+  return createInspectionServices({
     ...env,
     expiry: node.expiry,
     nodeId,
@@ -606,7 +606,7 @@ function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
   const { queues } = built.queues;
   const { mirrors } = built.mirrors;
   const { mqttClients } = built.mqtt;
-  return createHttpDoor({
+  return createHttpApiServer({
     ...withLimitedLog(env),
     ...securityOf(node),
     ...clusterAdminOf(node),
@@ -635,7 +635,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
   const { brokerCalls, access, fetchBudget, topics, settings } = node;
   const { groups } = built.coordinators;
   const { queues, shareSessions } = built.queues;
-  return createKafkaDoor(config, {
+  return createKafkaProtocolServer(config, {
     ...withLimitedLog(env),
     ...securityOf(node),
     ...clusterAdminOf(node),

@@ -1,9 +1,9 @@
 import { brokerId } from '@relevo/base/ids';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { ProducerBudget } from '@relevo/log/producers/producer-budget';
+import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { resolveNodeSettings } from '@relevo/node/config/node-settings';
@@ -28,7 +28,7 @@ type OfTheNode =
 
 export interface CreatePartitionManagerDeps
   extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
   readonly settings: NodeSettings;
@@ -42,7 +42,9 @@ export function createPartitionManager(
   topicDefaults: TopicSettings,
 ): PartitionManager {
   const { client, lifecycle, settings, freshness, diskHealthCheck } = deps;
-  deps.directory.limitProducers(new ProducerBudget(config['producer.id.min.age.ms'], deps));
+  deps.directory.limitProducers(
+    new ProducerStateMemoryBudget(config['producer.id.min.age.ms'], deps),
+  );
   return new PartitionManager(
     {
       ...deps,

@@ -4,7 +4,7 @@ import type { NodeComponent } from '@relevo/node/component';
 import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { requireClusterId } from '@relevo/node/peers/own-cluster';
-import { refuseIfRolledBack } from '@relevo/node/peers/seen-starts';
+import { refuseIfDataDirRolledBack } from '@relevo/node/peers/seen-starts';
 import type { RollbackCheckDeps } from '@relevo/node/peers/seen-starts';
 import {
   routesForListener,
@@ -54,7 +54,7 @@ export class Listeners {
         this.#deps,
       )
         .map((route) => withMemoryBudget(route, this.#deps.fetchBudget.responses))
-        .map((route) => refuseIfRolledBack(route, this.#deps))
+        .map((route) => refuseIfDataDirRolledBack(route, this.#deps))
         .map((route) =>
           requireClusterId(route, this.#config['cluster.id'], this.#config['node.id']),
         );

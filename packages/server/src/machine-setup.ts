@@ -25,16 +25,16 @@ import { archiveDirectory } from '@relevo/node/config/paths';
 import { parseNameList } from '@relevo/node/config/security-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import {
-  SecretError,
+  ClusterSecretError,
   checkSecretFileMode,
   parseSecretFile,
   splitSecretLines,
 } from '@relevo/node/security/cluster-secret';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
-import { addressesOf } from '@relevo/runtime/host-addresses';
+import { resolveIpAddresses } from '@relevo/runtime/host-addresses';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
 import type { NetworkOptions } from '@relevo/runtime/network';
-import type { ProcessPorts } from '@relevo/runtime/ports';
+import type { ProcessIoPorts } from '@relevo/runtime/ports';
 import { AzureStore } from '@relevo/runtime/stores/azure-store';
 import { createCipher } from '@relevo/runtime/stores/cipher';
 import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
@@ -91,7 +91,9 @@ function readCipher(config: NodeConfig): Cipher {
   const bytes = defined(readSecret(config, 'archive.secret.file'), 'the secret file is set');
   const text = decodeTextFile(bytes, { lenient: true }).normalize().replaceAll('\r', '\n');
   if (/\uFFFD|[^\P{Cc}\s]/u.test(text.replaceAll(/^\s*#.*/gm, '')))
-    throw new SecretError(`${file} is not UTF-8 text; save it as that, with one secret per line`);
+    throw new ClusterSecretError(
+      `${file} is not UTF-8 text; save it as that, with one secret per line`,
+    );
   const [current, ...earlier] = splitSecretLines(text, file, { hasHistory: true });
   return createCipher(defined(current, 'a valid file has a secret'), earlier);
 }
@@ -102,7 +104,7 @@ function readPassword(config: NodeConfig, key: PasswordFile): string | undefined
   const bytes = readSecret(config, key);
   const password = bytes && decodeTextFile(bytes).trim();
   if (password === undefined || /^\P{Cc}+$/u.test(password)) return password;
-  throw new SecretError(`${config[key]} must have one line, with the password`);
+  throw new ClusterSecretError(`${config[key]} must have one line, with the password`);
 }
 
 function readSecret(
@@ -117,7 +119,7 @@ function readSecret(
     ({ mode } = statSync(file));
     bytes = readFileSync(file);
   } catch (error) {
-    throw new SecretError(`${key} cannot be read: ${messageOf(error)}`);
+    throw new ClusterSecretError(`${key} cannot be read: ${messageOf(error)}`);
   }
   // Skip the permission check on Windows, which reports mode 0666 for every writable file.
   if (process.platform !== 'win32')
@@ -135,7 +137,10 @@ const S3_VARIABLES = {
  * Creates the client for the object store in `archive.store`, if that is set, without making a
  * request. Throws a ConfigError for wrong settings. `signal` aborts all calls to the object store.
  */
-export function openStore(config: NodeConfig, signal?: AbortSignal): ObjectStore | undefined {
+export function openArchiveObjectStore(
+  config: NodeConfig,
+  signal?: AbortSignal,
+): ObjectStore | undefined {
   const location = config['archive.store'];
   if (location === '') return undefined;
   if (isAzure(location)) {
@@ -180,7 +185,7 @@ function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
  * failure. If the bucket's object lock forbids overwriting or deleting that object, the test still
  * passes.
  */
-export async function probeStore(store: ObjectStore, config: NodeConfig): Promise<void> {
+export async function probeObjectStore(store: ObjectStore, config: NodeConfig): Promise<void> {
   // Use the same key at each start of this node, so that crashes cannot pile up test objects.
   const node = [config['cluster.id'], config['node.id'], hostname(), resolve(config['log.dir'])];
   const content = createHash('sha256').update(node.join()).digest();
@@ -275,7 +280,7 @@ function tlsHosts(config: NodeConfig): string[] {
 /** Starts the HTTP server on `listener.http`, unless that is `none`. The node must have started. */
 export function serveHttp(
   config: NodeConfig,
-  ports: Pick<ProcessPorts, 'metrics' | 'listenPorts'> & Partial<Pick<ProcessPorts, 'clients'>>,
+  ports: Pick<ProcessIoPorts, 'metrics' | 'listenPorts'> & Partial<Pick<ProcessIoPorts, 'clients'>>,
   node: Node,
 ): Promise<HttpServer> | undefined {
   const listener = config['listener.http'];
@@ -302,7 +307,7 @@ export function serveHttp(
  *
  * A broker's name is resolved once it is unfenced, because until then DNS may give its old address.
  */
-export function prefetchAddresses(config: NodeConfig): (image: ClusterImage) => void {
+export function dnsPrefetchListener(config: NodeConfig): (image: ClusterImage) => void {
   const voters = config['controller.quorum.voters'].map(({ address }) => address);
   let before: ClusterImage['brokers'] | undefined;
   return ({ brokers }) => {
@@ -315,7 +320,7 @@ export function prefetchAddresses(config: NodeConfig): (image: ClusterImage) => 
     if (started.length === 0) return;
     for (const address of [...started.map(({ peerAddress }) => peerAddress), ...voters]) {
       const host = parseHostPort(address)?.host;
-      if (host !== undefined && hasHostName(address)) void addressesOf(host);
+      if (host !== undefined && hasHostName(address)) void resolveIpAddresses(host);
     }
   };
 }

@@ -17,22 +17,22 @@ import { configuredHeapBytes, heapLimitBytes } from '@relevo/runtime/heap-limit'
 import { ownAddresses } from '@relevo/runtime/host-addresses';
 import type { HttpServer } from '@relevo/runtime/http-server';
 import { logOutput } from '@relevo/runtime/log-output';
-import { memory } from '@relevo/runtime/memory';
+import { sharedBufferPool } from '@relevo/runtime/memory';
 import { memoryLimitBytes } from '@relevo/runtime/memory-limit';
-import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
+import { createIoPorts, type ProcessIoPorts } from '@relevo/runtime/ports';
 import { watchProcessEnd } from '@relevo/runtime/process-end';
 import { registryGet } from '@relevo/runtime/registry-get';
-import { sourceLogins } from '@relevo/runtime/source-logins';
+import { mirrorSourceLogins } from '@relevo/runtime/source-logins';
 import {
   networkOptions,
-  openStore,
-  prefetchAddresses,
-  probeStore,
+  openArchiveObjectStore,
+  dnsPrefetchListener,
+  probeObjectStore,
   readSecrets,
   serveHttp,
 } from './machine-setup.ts';
 import { createNode } from './node.ts';
-import type { Node, StartOptions } from './node-types.ts';
+import type { Node, NodeStartOptions } from './node-types.ts';
 
 /**
  * The exit codes of the process. `configuration` is EX_CONFIG of sysexits: a restart without a
@@ -50,22 +50,22 @@ const FORCED_EXIT_MS = 25_000;
 export async function runBroker(
   configFile: string | undefined,
   flags: Readonly<Record<string, string>> = {},
-  options: StartOptions = {},
+  options: NodeStartOptions = {},
 ): Promise<number> {
   let config: NodeConfig;
   let secrets: ReturnType<typeof readSecrets>;
-  let objectStore: ReturnType<typeof openStore>;
+  let objectStore: ReturnType<typeof openArchiveObjectStore>;
   let clientLimits: ClientLimits;
-  let ports: ProcessPorts;
+  let ports: ProcessIoPorts;
   const memoryBytes = memoryLimitBytes();
   const warnings: string[] = [];
   const warn = (warning: string): void => void warnings.push(warning);
   try {
     config = readConfig(configFile, { environment: process.env, flags, memoryBytes }, warn);
     secrets = readSecrets(config, warn);
-    objectStore = openStore(config);
+    objectStore = openArchiveObjectStore(config);
     clientLimits = clientLimitsOf(config);
-    ports = createPorts({
+    ports = createIoPorts({
       logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
       describe: { isReady: (): boolean => node.unready() === undefined },
       clientLimits,
@@ -77,7 +77,7 @@ export async function runBroker(
     return EXIT.configuration;
   }
   adaptHeapGrowth(memoryBytes);
-  memory.fitInto(memoryBytes);
+  sharedBufferPool.fitInto(memoryBytes);
   for (const reason of warnings)
     ports.logger.warn('the configuration should be corrected', { reason });
   if (memoryBytes < MEMORY_BYTES_MIN) {
@@ -98,7 +98,7 @@ export async function runBroker(
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
   const end = watchProcessEnd(ports.logger);
-  const prefetch = prefetchAddresses(config);
+  const prefetch = dnsPrefetchListener(config);
   const node = createNode(
     config,
     {
@@ -106,7 +106,7 @@ export async function runBroker(
       ...secrets,
       objectStore,
       registryGet,
-      sourceLogins,
+      sourceLogins: mirrorSourceLogins,
       codecs,
       ipAddresses: ownAddresses(),
       // V8 allows a heap of 256 MiB however small the container is. In larger ones it takes half.
@@ -137,7 +137,7 @@ export async function runBroker(
     return reportFailure('cannot start', error);
   }
   if (objectStore !== undefined) {
-    probeStore(objectStore, config).catch((error: unknown) =>
+    probeObjectStore(objectStore, config).catch((error: unknown) =>
       ports.logger.error('archive.store does not work', { reason: messageOf(error) }),
     );
   }
@@ -175,7 +175,7 @@ const clientLimitsOf = (config: NodeConfig): ClientLimits => ({
  * Stops the node, and returns false if the shutdown fails, as it does on a failing disk. That error
  * is only logged, so that it does not hide why the node was stopped.
  */
-async function stopNode(node: Node, ports: ProcessPorts): Promise<boolean> {
+async function stopNode(node: Node, ports: ProcessIoPorts): Promise<boolean> {
   try {
     await node.stop();
     return true;

@@ -4,7 +4,7 @@ import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';
-import type { StatelessServices } from '@relevo/http-server/stateless/create-stateless';
+import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { InternalTopics } from '@relevo/node/coordinators/internal-topics';
@@ -71,13 +71,13 @@ export interface BrokerParts {
   readonly groupConsumers: GroupConsumers;
   readonly shares: ShareIo;
   readonly inspection: InspectionServices;
-  readonly stateless: StatelessServices;
+  readonly stateless: HttpConsumeServices;
   readonly internalTopics: InternalTopics;
   readonly image: () => ClusterImage;
 }
 
 /** Options that apply to one start of a node, and cannot be set in its configuration file. */
-export interface StartOptions extends ClockSynchronizerOptions {
+export interface NodeStartOptions extends ClockSynchronizerOptions {
   /**
    * Decides what clients may do. By default the ACLs in the metadata decide, as `acl.mode` says.
    */

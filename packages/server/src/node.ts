@@ -6,7 +6,7 @@ import { ArchiveObjects } from '@relevo/archive/archive-objects';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { LocalHealth } from '@relevo/base/local-health';
-import { StateBudgets } from '@relevo/base/state-budgets';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import { MqttTopicMapping } from '@relevo/mqtt/services/topic-mapping';
 import { ArchiveController } from '@relevo/node/archive/archive-controller';
@@ -24,7 +24,7 @@ import { IpChangeHandler } from '@relevo/node/lifecycle/ip-change-handler';
 import { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import { AdminChangeOrder } from '@relevo/node/lifecycle/change-order';
 import { ControllerClient } from '@relevo/node/lifecycle/controller-client';
-import { controlledShutdown, createLifecycle } from '@relevo/node/lifecycle/create-lifecycle';
+import { controlledShutdown, createBrokerLifecycle } from '@relevo/node/lifecycle/create-lifecycle';
 import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
 import { watchControllerLatency } from '@relevo/node/lifecycle/controller-latency-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -50,7 +50,7 @@ import { clientServices } from './client-services.ts';
 import { metadataOverGrpc } from './grpc/grpc-door.ts';
 import { Listeners } from './listeners.ts';
 import { NodeHealth } from './node-health.ts';
-import type { Node, StartOptions } from './node-types.ts';
+import type { Node, NodeStartOptions } from './node-types.ts';
 import {
   createPartitionManager,
   loadReportsComponent,
@@ -61,13 +61,16 @@ import type { NodeParts, OpenedDataDirectory } from './running-node.ts';
 
 const DEFAULT_HEAP_BYTES = 4 * 1024 ** 3;
 
-export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOptions = {}): Node =>
-  new RunningNode(config, deps, (opened) => assemble(config, opened, options));
+export const createNode = (
+  config: NodeConfig,
+  deps: NodeDeps,
+  options: NodeStartOptions = {},
+): Node => new RunningNode(config, deps, (opened) => assemble(config, opened, options));
 
 function assemble(
   config: NodeConfig,
   given: OpenedDataDirectory,
-  options: StartOptions,
+  options: NodeStartOptions,
 ): NodeParts {
   const opened = { ...given, roundTripMs: config['cluster.round.trip.ms'] };
   const { settings, directory, onFatal } = opened;
@@ -89,7 +92,7 @@ function assemble(
   const members = createPeerAuth(config, { ...opened, transport: toNodes }, publisher, known);
   const transport = members?.transport ?? toNodes;
   const supported = supportedFeatures(config, options.features);
-  const stateBudgets = new StateBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
+  const stateBudgets = new StateMemoryBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
   const expiry: RetentionClock = new RetentionClock(
     { ...opened, image, controller: () => controller?.controller },
@@ -122,7 +125,7 @@ function assemble(
   };
   const onCounted = watchControllerLatency(deps, config['controller.quorum.heartbeat.interval.ms']);
   const lifecycle = config['process.roles'].includes('broker')
-    ? createLifecycle(config, {
+    ? createBrokerLifecycle(config, {
         ...measured,
         client,
         diskHealthCheck,

@@ -20,9 +20,9 @@ import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
 import { OverlayDisk } from '@relevo/log/tools/overlay-disk';
-import type { Finding } from '@relevo/log/tools/verify-log';
+import type { LogVerificationFinding } from '@relevo/log/tools/verify-log';
 import { imageFromSnapshotAndLog } from '@relevo/node/metadata/metadata-publisher';
-import { VoterDirectory } from '@relevo/quorum/voter-directory';
+import { VoterDataDirectory } from '@relevo/quorum/voter-directory';
 
 export interface StartDryRunDeps {
   readonly disk: Disk;
@@ -41,23 +41,24 @@ export async function dryRunStart(
   root: string,
   isWanted: (path: string) => boolean,
   deps: StartDryRunDeps,
-): Promise<Finding[]> {
+): Promise<LogVerificationFinding[]> {
   const rehearsal = new StartDryRun(root, deps);
   await rehearsal.attempt(root, () => rehearsal.run(isWanted));
   return rehearsal.findings;
 }
 
 class StartDryRun {
-  readonly findings: Finding[] = [];
+  readonly findings: LogVerificationFinding[] = [];
   readonly #root: string;
   readonly #deps: StartDryRunDeps & { readonly logger: Logger };
   #isReportingLines = true;
 
   constructor(root: string, deps: StartDryRunDeps) {
-    const report = (severity: Finding['severity']) => (message: string, fields?: LogFields) => {
-      const path = typeof fields?.['path'] === 'string' ? fields['path'] : root;
-      if (this.#isReportingLines) this.findings.push({ severity, path, message });
-    };
+    const report =
+      (severity: LogVerificationFinding['severity']) => (message: string, fields?: LogFields) => {
+        const path = typeof fields?.['path'] === 'string' ? fields['path'] : root;
+        if (this.#isReportingLines) this.findings.push({ severity, path, message });
+      };
     const logger: Logger = {
       debug: () => undefined,
       info: () => undefined,
@@ -115,7 +116,7 @@ class StartDryRun {
    */
   async #openQuorum(directory: LogDirectory, nodeId: BrokerId): Promise<ClusterImage | undefined> {
     const { root, clusterId, directoryId } = directory;
-    const voter = new VoterDirectory(
+    const voter = new VoterDataDirectory(
       {
         root,
         clusterId,

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readConfig } from '@relevo/node/config/config-file';
-import { openStore, probeStore, readSecrets } from '#compiled/machine-setup';
+import { openArchiveObjectStore, probeObjectStore, readSecrets } from '#compiled/machine-setup';
 import { afterAll, expect, test } from 'vitest';
 import { LOCKS, fakeBucket } from '../../../test/lib/servers/fake-bucket.ts';
 
@@ -24,7 +24,8 @@ function configWith(settings: object) {
 }
 
 const locationOf = (store: string, endpoint = 'http://127.0.0.1:9000') =>
-  openStore(configWith({ 'archive.store': store, 'archive.s3.endpoint': endpoint }))?.location;
+  openArchiveObjectStore(configWith({ 'archive.store': store, 'archive.s3.endpoint': endpoint }))
+    ?.location;
 
 test('a store is a bucket, or a path as for log.dir', () => {
   expect(locationOf(' S3://logs//a/b/ ')).toBe('s3://logs/a/b');
@@ -72,7 +73,7 @@ function probe(endpoint: string, settings = {}) {
     'archive.s3.endpoint': endpoint,
     ...settings,
   });
-  return probeStore(openStore(config), config);
+  return probeObjectStore(openArchiveObjectStore(config), config);
 }
 
 test.each(LOCKS)('the probe passes under the lock of %s, but needs its rights', async (_, lock) => {

@@ -3,7 +3,7 @@ import type { Ports } from '@relevo/base/ports';
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { SimulatedCluster, hostOf } from '@relevo/simulation/simulated-cluster';
+import { SimulatedCluster, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -11,7 +11,7 @@ test('a topic that cannot be created until a broker is back does not hold up the
   const world = new World({ seed: 1, limitMs: 120_000 });
   const cluster = new SimulatedCluster(world, {
     brokers: 3,
-    settings: (id) => ({ 'listener.kafka': `${hostOf(id)}:9092` }),
+    settings: (id) => ({ 'listener.kafka': `${simulatedBrokerHost(id)}:9092` }),
   });
   return world.run(async () => {
     cluster.bootAll();
@@ -21,7 +21,7 @@ test('a topic that cannot be created until a broker is back does not hold up the
     const ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
     const kafka = await KafkaLink.open({
       ports,
-      address: `${hostOf(0)}:9092`,
+      address: `${simulatedBrokerHost(0)}:9092`,
       clientId: 'producer',
       requestTimeoutMs: 500,
       choose: (_, __, max) => max,

@@ -1,8 +1,8 @@
-import { StateBudgets } from '@relevo/base/state-budgets';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { ThreadBudget } from '@relevo/base/thread-budget';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { expect, test } from 'vitest';
-import { registerOverloadMetrics, currentOverloads } from '#compiled/core/overloads';
+import { registerOverloadMetrics, currentBrokerOverloads } from '#compiled/core/overloads';
 
 /** A broker on which some work has waited for `backlogMs` of 10 s. */
 function brokerAfter(backlogMs: number, waitMs: number) {
@@ -24,21 +24,21 @@ function brokerAfter(backlogMs: number, waitMs: number) {
   return {
     clock,
     threadBudget,
-    stateBudgets: new StateBudgets(2 ** 30),
+    stateBudgets: new StateMemoryBudgets(2 ** 30),
     metrics: new PromMetrics(),
   };
 }
 
 test('an overloaded broker names clients and requests, until the load has ended', () => {
   const broker = brokerAfter(9_000, 300);
-  const [{ problem, advice }] = currentOverloads(broker);
+  const [{ problem, advice }] = currentBrokerOverloads(broker);
   expect(problem).toContain(
     String.raw`80 % Kafka Metadata (900/s) from client "poller\u202e\n", user "shop", host "10.0.0.7"; 20 %`,
   );
   expect(problem).not.toContain('bystander');
   expect(advice).toContain('ask for metadata less often');
   broker.clock.nowMs += 20_000;
-  expect(currentOverloads(broker)).toEqual([]);
+  expect(currentBrokerOverloads(broker)).toEqual([]);
 });
 
 test('its metrics name requests, but no clients', () => {
@@ -54,8 +54,8 @@ test('its metrics name requests, but no clients', () => {
 });
 
 test('a burst, short waits and a full cache are no overload', () => {
-  expect(currentOverloads(brokerAfter(2_000, 300))).toEqual([]);
+  expect(currentBrokerOverloads(brokerAfter(2_000, 300))).toEqual([]);
   const broker = brokerAfter(9_000, 2);
   broker.stateBudgets.add('fetch_sessions', broker.stateBudgets.limitBytes('fetch_sessions'));
-  expect(currentOverloads(broker)).toEqual([]);
+  expect(currentBrokerOverloads(broker)).toEqual([]);
 });

@@ -7,9 +7,9 @@ import { ProduceWindow } from '#compiled/core/produce-window';
 import { ProducerBackpressure } from '#compiled/core/producer-backpressure';
 import { ProduceRequestHandler } from '#compiled/core/produce-request-handler';
 import {
-  PENDING_BYTES_MAX,
+  PENDING_WRITE_BYTES_MAX,
   PendingByteCounter,
-  assertBrokerHasRoom,
+  assertWriteBufferHasRoom,
 } from '#compiled/relay/partition-write-queue';
 import { expect, test } from 'vitest';
 
@@ -186,9 +186,9 @@ test('a relay that large writes have filled still takes small ones, up to a limi
   const write = (heldBytes: number, bytes: number) => () => {
     const held = new PendingByteCounter();
     held.add('orders', heldBytes);
-    assertBrokerHasRoom(held, 'orders', [{ records: [], bytes }]);
+    assertWriteBufferHasRoom(held, 'orders', [{ records: [], bytes }]);
   };
-  expect(write(PENDING_BYTES_MAX, 100)).not.toThrow();
-  expect(write(PENDING_BYTES_MAX, 100_000)).toThrow('try again later');
-  expect(write(1.125 * PENDING_BYTES_MAX, 100)).toThrow('try again later');
+  expect(write(PENDING_WRITE_BYTES_MAX, 100)).not.toThrow();
+  expect(write(PENDING_WRITE_BYTES_MAX, 100_000)).toThrow('try again later');
+  expect(write(1.125 * PENDING_WRITE_BYTES_MAX, 100)).toThrow('try again later');
 });

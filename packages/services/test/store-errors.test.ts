@@ -1,5 +1,5 @@
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { FetchRequestHandler } from '#compiled/core/fetch-request-handler';
@@ -8,7 +8,7 @@ import { expect, test } from 'vitest';
 
 test('a client without back-off does not spin while the store is down', async () => {
   const world = new World({ seed: 1 });
-  const store = new SimulatedStore(world);
+  const store = new SimulatedObjectStore(world);
   const settings = () => ({ 'log.retention.check.interval.ms': '500' });
   const cluster = new SimulatedCluster(world, { store, brokers: 1, settings });
   const outcomes: object[] = [];

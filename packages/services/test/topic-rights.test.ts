@@ -8,7 +8,11 @@ import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
+import {
+  SimulatedCluster,
+  addressOf,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -31,7 +35,7 @@ const scenario = (run: (scene: Scene) => Promise<void>) => (): Promise<void> => 
   const cluster = new SimulatedCluster(world, {
     brokers: 1,
     settings: () => ({
-      'listener.kafka': `${hostOf(0)}:9092`,
+      'listener.kafka': `${simulatedBrokerHost(0)}:9092`,
       'auto.create.topics.enable': 'true',
       'default.replication.factor': '1',
     }),
@@ -47,7 +51,7 @@ const scenario = (run: (scene: Scene) => Promise<void>) => (): Promise<void> => 
     const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
     const kafka = await KafkaLink.open({
       ports,
-      address: `${hostOf(0)}:9092`,
+      address: `${simulatedBrokerHost(0)}:9092`,
       clientId: 'tool',
       requestTimeoutMs: 10_000,
       choose: (_, __, max) => max,

@@ -73,7 +73,7 @@
     - file: replicas/src/archive/remote-log-loader.ts
       right: |-
         const lacksUploads = (partition: Partition): boolean =>
-          partition.pointer.isTiered && !isConsistentWithUploads(partition, partition.pointer);
+          partition.pointer.isTiered && !isLogConsistentWithArchive(partition, partition.pointer);
       wrong: |-
         const lacksUploads = (partition: Partition): boolean => false;
   caughtBy: { scenario: drills, profile: short-unclean-leader, seed: 1 }

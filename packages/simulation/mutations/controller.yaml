@@ -162,7 +162,7 @@
   edits:
     - file: controller/src/leaders/elections.ts
       right: |-
-        const ordered = inPreferredOrder(given, rules.racks);
+        const ordered = replicasByPreferredRack(given, rules.racks);
       wrong: |-
         const ordered = given;
   caughtBy: { scenario: swarm, profile: zones, seed: 3 }
@@ -242,11 +242,11 @@
     - file: controller/src/leaders/elections.ts
       right: |-
         if (candidacy.wantPreferred === true) {
-          const preferred = handBackTarget(candidacy, may, candidacy.racks);
+          const preferred = leadershipHandBackTarget(candidacy, may, candidacy.racks);
           if (preferred !== undefined) return clean(preferred);
         }
       wrong: |-
-        const preferred = handBackTarget(candidacy, may, candidacy.racks);
+        const preferred = leadershipHandBackTarget(candidacy, may, candidacy.racks);
         if (preferred !== undefined) return clean(preferred);
   caughtBy: { scenario: drills, profile: hand-back, seed: 1 }
   says: early-hand-back
@@ -402,10 +402,14 @@
   edits:
     - file: node/src/lifecycle/admin-client.ts
       right: |-
-        if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+        if (
+          finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+          ADMIN_CLAIMS_FEATURE_LEVEL
+        )
+          return true;
       wrong: |-
         return false;
-        if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CLAIMS_FEATURE_LEVEL) return true;
   caughtBy: { scenario: drills, profile: late-move, seed: 1 }
   says: K9
 
@@ -414,7 +418,7 @@
   edits:
     - file: controller/src/leaders/elections.ts
       right: |-
-        handsOver: levelOf(image.features, METADATA_VERSION) >= HAND_OVER_LEVEL,
+        handsOver: finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_HAND_OVER_FEATURE_LEVEL,
       wrong: |-
         handsOver: false,
   caughtBy: { scenario: drills, profile: removed-leader, seed: 1 }
@@ -426,7 +430,7 @@
     - file: node/src/controller/voter-changes.ts
       right: |-
         const keepsVacancies = ({ features }: ClusterImage): boolean =>
-          levelOf(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;
+          finalizedFeatureLevel(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;
       wrong: |-
         const keepsVacancies = ({ features }: ClusterImage): boolean => false;
   caughtBy: { scenario: drills, profile: vacant-vote, seed: 1 }

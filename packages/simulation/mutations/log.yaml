@@ -224,7 +224,9 @@
       right: |-
         if (this.#namesChanged) work.push(this.#disk.syncDirectory(this.#directory));
         if (this.#parentChanged) {
-          work.push(this.#deps.syncParent?.() ?? this.#disk.syncDirectory(parentOf(this.#directory)));
+          work.push(
+            this.#deps.syncParent?.() ?? this.#disk.syncDirectory(parentDirectoryOf(this.#directory)),
+          );
       wrong: |-
         if (this.#namesChanged) work.push(Promise.resolve());
         if (this.#parentChanged) {
@@ -382,7 +384,7 @@
   edits:
     - file: log/src/files/partition-directory.ts
       right: |-
-        export const fitsDirectoryName = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
+        export const fitsDirectoryName = (topic: string): boolean => topic.length <= UNHASHED_TOPIC_LENGTH_MAX;
       wrong: |-
         export const fitsDirectoryName = (topic: string): boolean => true;
   caughtBy: { scenario: names, seed: 2 }
@@ -404,13 +406,13 @@
   edits:
     - file: log/src/files/steps.ts
       right: |-
-        export async function runInSlices<Result>(
-          steps: Steps<Result>,
+        export async function runStepsInTimeSlices<Result>(
+          steps: DiskIoSteps<Result>,
           pace: YieldPolicy,
         ): Promise<Result> {
       wrong: |-
-        export async function runInSlices<Result>(steps: Steps<Result>, pace: YieldPolicy): Promise<Result> {
-          return runNow(steps);
+        export async function runStepsInTimeSlices<Result>(steps: DiskIoSteps<Result>, pace: YieldPolicy): Promise<Result> {
+          return runStepsBlocking(steps);
   caughtBy: { scenario: large-logs, seed: 2 }
   says: a heartbeat of broker-2 was \d+ ms late
 

@@ -47,9 +47,12 @@
     - file: coordination/src/mqtt/retained-shard.ts
       right: |-
         if (this.#hasReached(request.before))
-          return { ...EMPTY_DECISION, replies: reply(to, this.#find(request)) };
+          return {
+            ...EMPTY_COORDINATOR_DECISION,
+            replies: coordinatorReply(to, this.#find(request)),
+          };
       wrong: |-
-        return { ...EMPTY_DECISION, replies: reply(to, this.#find(request)) };
+        return { ...EMPTY_COORDINATOR_DECISION, replies: coordinatorReply(to, this.#find(request)) };
   caughtBy: { scenario: drills, profile: lagging-retained, seed: 1 }
   says: 'D5:'
 

@@ -19,7 +19,7 @@
   edits:
     - file: log/src/producers/producer-state.ts
       right: |-
-        if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
+        if (marker.transactionVersion >= EPOCH_BUMP_TRANSACTION_VERSION) {
       wrong: |-
         if (false) {
   caughtBy: { scenario: transactions, seed: 1 }
@@ -89,13 +89,13 @@
     - file: coordination/src/transactions/transitions.ts
       right: |-
         }
-        if (isPrepared(known)) return { next: known, answer: 'wait' };
+        if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
       wrong: |-
         }
-        if (isPrepared(known)) {
+        if (isTransactionPrepared(known)) {
           return { next: { ...known, producerEpoch: known.producerEpoch + 1 }, answer: 'wait' };
         }
-        if (isPrepared(known)) return { next: known, answer: 'wait' };
+        if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
   caughtBy: { scenario: transactions, seed: 4 }
   says: wasted-epoch
 
@@ -178,11 +178,11 @@
     - file: coordination/src/transactions/transitions.ts
       right: |-
         }
-        if (isPrepared(known)) return { next: known, answer: 'wait' };
+        if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
       wrong: |-
         }
         if (known.state === 'Ongoing') return answered(known);
-        if (isPrepared(known)) return { next: known, answer: 'wait' };
+        if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
   caughtBy: { scenario: transactions, seed: 14 }
   says: zombie-commit
 
@@ -234,7 +234,7 @@
   edits:
     - file: log/src/producers/producer-state.ts
       right: |-
-        return shed !== undefined && mayRepeat(shed, batch);
+        return shed !== undefined && mayRepeatEvictedBatch(shed, batch);
       wrong: return false;
   caughtBy: { scenario: producer-budget, seed: 1 }
   says: 'I4: a repeat'

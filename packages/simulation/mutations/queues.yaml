@@ -3,9 +3,9 @@
   edits:
     - file: queues/src/shares/job-reader.ts
       right: |-
-        const filter = new BatchFilter(read.aborted);
+        const filter = new ReadBatchFilter(read.aborted);
       wrong: |-
-        const filter = new BatchFilter([]);
+        const filter = new ReadBatchFilter([]);
   caughtBy: { scenario: queues, seed: 2 }
   says: aborted-read
 

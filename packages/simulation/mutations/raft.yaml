@@ -33,12 +33,12 @@
       right: |-
         export function answerPreVote(
           core: RaftCore,
-          message: Message,
+          message: RaftCoreMessage,
           body: PreVote,
           nowMs: number,
         ): void {
       wrong: |-
-        export function answerPreVote(core: RaftCore, message: Message, body: PreVote, nowMs: number): void {
+        export function answerPreVote(core: RaftCore, message: RaftCoreMessage, body: PreVote, nowMs: number): void {
           if (core.leaderContact) core.leaderContact = { ...core.leaderContact, atMs: nowMs };
   caughtBy: { scenario: drills, profile: frozen-controller, seed: 1 }
   says: another controller is elected
@@ -66,13 +66,13 @@
         const hasCommitted = true;
     - file: raft/src/leader-state.ts
       right: |-
-        export const hasCommittedInTerm = (core: RaftCore, role: LeaderRole): boolean =>
+        export const hasCommittedInTerm = (core: RaftCore, role: RaftLeaderRole): boolean =>
           core.commit >= role.startIndex;
       wrong: |-
-        export const hasCommittedInTerm = (core: RaftCore, role: LeaderRole): boolean => true;
+        export const hasCommittedInTerm = (core: RaftCore, role: RaftLeaderRole): boolean => true;
     - file: node/src/controller/controller-service.ts
       right: |-
-        await (barrier ? propose(encodeRecords([])) : undefined);
+        await (barrier ? propose(encodeMetadataRecords([])) : undefined);
       wrong: |-
         await undefined;
   caughtBy: { scenario: drills, profile: slow-first-commit, seed: 1 }
@@ -133,10 +133,10 @@
   edits:
     - file: raft/src/raft-node.ts
       right: |-
-        return validateMessage(message) ?? contradictionOf(this.#core, message);
+        return validateRaftMessage(message) ?? findRaftStateContradiction(this.#core, message);
       wrong: |-
         return undefined;
-        return validateMessage(message) ?? contradictionOf(this.#core, message);
+        return validateRaftMessage(message) ?? findRaftStateContradiction(this.#core, message);
   caughtBy: { scenario: forging-outsider, seed: 1 }
   says: the controller on this node has failed
 
@@ -158,10 +158,10 @@
   edits:
     - file: quorum/src/voter-directory.ts
       right: |-
-        throw damagedFileError(this.#directory, 'the files of the voter are gone');
+        throw damagedQuorumFileError(this.#directory, 'the files of the voter are gone');
       wrong: |-
         return;
-        throw damagedFileError(this.#directory, 'the files of the voter are gone');
+        throw damagedQuorumFileError(this.#directory, 'the files of the voter are gone');
   caughtBy: { scenario: damaged-voters, seed: 7 }
   says: K1|K2
 
@@ -170,11 +170,11 @@
   edits:
     - file: quorum/src/membership-reconciler.ts
       right: |-
-        const isReady = ({ id }: Member): boolean =>
+        const isReady = ({ id }: RaftMember): boolean =>
           shouldVote(id) && silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS;
         const promotions = learners.filter(isReady).map(({ id }) => promoteLearnerChange(intents, id));
       wrong: |-
-        const isReady = ({ id }: Member): boolean => shouldVote(id);
+        const isReady = ({ id }: RaftMember): boolean => shouldVote(id);
         const promotions = learners.filter(isReady).map(({ id }) => promoteLearnerChange(intents, id));
         if (promotions.length > 0) return promotions;
   caughtBy: { scenario: damaged-voters, seed: 36 }

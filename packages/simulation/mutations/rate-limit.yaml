@@ -3,9 +3,9 @@
   edits:
     - file: queues/src/rate/permit-issuer.ts
       right: |-
-        new PermitBucket(term.leaderEpoch, emptyMs)
+        new RateLimitPermitBucket(term.leaderEpoch, emptyMs)
       wrong: |-
-        new PermitBucket(term.leaderEpoch, -Infinity)
+        new RateLimitPermitBucket(term.leaderEpoch, -Infinity)
   caughtBy: { scenario: rate-limit, seed: 9 }
   says: S5
 

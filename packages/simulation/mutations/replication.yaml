@@ -4,10 +4,10 @@
   edits:
     - file: replication/src/follower-replica.ts
       right: |-
-        this.#enter('subscribing', nowMs + SUBSCRIPTION_TIMEOUT_MS);
+        this.#enter('subscribing', nowMs + FOLLOWER_SUBSCRIBE_TIMEOUT_MS);
       wrong: |-
         if (this.#syncedEnd > this.#highWatermark) return this.#truncateTo(this.#highWatermark);
-        this.#enter('subscribing', nowMs + SUBSCRIPTION_TIMEOUT_MS);
+        this.#enter('subscribing', nowMs + FOLLOWER_SUBSCRIBE_TIMEOUT_MS);
   caughtBy: { scenario: drills, profile: follower-restart, seed: 1 }
   says: P6|P5
 
@@ -381,10 +381,10 @@
         { log, follower }: Partition,
     - file: replicas/src/reading/log-ranges.ts
       right: |-
-        if (aborted.parts.length === 0) return NONE_ABORTED;
+        if (aborted.parts.length === 0) return NO_ABORTED_TRANSACTIONS;
       wrong: |-
-        if (follower) return NONE_ABORTED;
-        if (aborted.parts.length === 0) return NONE_ABORTED;
+        if (follower) return NO_ABORTED_TRANSACTIONS;
+        if (aborted.parts.length === 0) return NO_ABORTED_TRANSACTIONS;
   caughtBy: { scenario: swarm, profile: zones, seed: 1 }
   says: G1a
 

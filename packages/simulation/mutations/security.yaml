@@ -41,10 +41,14 @@
       wrong: ''
     - file: node/src/lifecycle/admin-client.ts
       right: |-
-        if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+        if (
+          finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+          ADMIN_CLAIMS_FEATURE_LEVEL
+        )
+          return true;
       wrong: |-
         return false;
-        if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CLAIMS_FEATURE_LEVEL) return true;
   caughtBy: { scenario: swarm, profile: security, seed: 15 }
   says: 'A1:'
 

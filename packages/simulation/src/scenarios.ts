@@ -1,49 +1,55 @@
 /** The scenarios for `npm run simulate -- --scenario NAME`. Each runs with any seed. */
-import type { RunStats, Scenario } from './cluster/run.ts';
+import type { SimulationRunStats, Scenario } from './cluster/run.ts';
 import { DRILLS, drillsScenario } from './drills/drills.ts';
-import { compactionRun } from './scenarios/compaction.ts';
-import { controllerAnswersRun } from './scenarios/controller-answers.ts';
-import { damagedRestartRun } from './scenarios/damaged-restart.ts';
-import { damagedVotersRun } from './scenarios/damaged-voters.ts';
-import { DEGRADATIONS, degradedBrokersRun } from './scenarios/degraded-brokers.ts';
-import { failoverRun } from './scenarios/failover.ts';
+import { compactionScenario } from './scenarios/compaction.ts';
+import { controllerAnswersScenario } from './scenarios/controller-answers.ts';
+import { damagedRestartScenario } from './scenarios/damaged-restart.ts';
+import { damagedVotersScenario } from './scenarios/damaged-voters.ts';
+import {
+  BROKER_DEGRADATION_SCRIPTS,
+  degradedBrokersScenario,
+} from './scenarios/degraded-brokers.ts';
+import { failoverScenario } from './scenarios/failover.ts';
 import type { FailoverOptions } from './scenarios/failover.ts';
-import { flippedBitsRun } from './scenarios/flipped-bits.ts';
-import { forgingOutsiderRun } from './scenarios/forging-outsider.ts';
-import { groupsRun } from './scenarios/groups.ts';
-import { jobNamesRun } from './scenarios/job-names.ts';
-import { jobRetriesRun } from './scenarios/job-retries.ts';
-import { journalRun } from './scenarios/journal.ts';
-import { largeLogsRun } from './scenarios/large-logs.ts';
-import { largeTopicsRun } from './scenarios/large-topics.ts';
-import { ledgerRun } from './scenarios/ledger.ts';
-import { UNSYNCED_TAILS, logInjuriesRun } from './scenarios/log-injuries.ts';
-import { longJobsRun } from './scenarios/long-jobs.ts';
-import { lostQuorumRun } from './scenarios/lost-quorum.ts';
-import { lostSectorsRun } from './scenarios/lost-sectors.ts';
-import { namesRun } from './scenarios/names.ts';
-import { newVotersRun } from './scenarios/new-voters.ts';
-import { numberedSendsRun } from './scenarios/numbered-sends.ts';
-import { olderDiskRun } from './scenarios/older-disk.ts';
-import { openFilesRun } from './scenarios/open-files.ts';
-import { overloadRun } from './scenarios/overload.ts';
-import { plannedRestartsRun } from './scenarios/planned-restarts.ts';
-import { producerBudgetRun } from './scenarios/producer-budget.ts';
-import { PROGRESS_PROFILES, progressRun } from './scenarios/progress.ts';
-import { queuesRun } from './scenarios/queues.ts';
-import { quietDamageRun } from './scenarios/quiet-damage.ts';
-import { recordIdsRun } from './scenarios/record-ids.ts';
-import { rateLimitRun } from './scenarios/rate-limit.ts';
-import { REPLACEMENTS, replacedLeadersRun } from './scenarios/replaced-leaders.ts';
-import { schedulesRun } from './scenarios/schedules.ts';
-import { slowGroupsRun } from './scenarios/slow-groups.ts';
-import { staleReadsRun } from './scenarios/stale-reads.ts';
-import { transactionsRun } from './scenarios/transactions.ts';
-import { truncationsRun } from './scenarios/truncations.ts';
-import { turnsRun } from './scenarios/turns.ts';
-import { CLOCK_PROFILES, wrongClocksRun } from './scenarios/wrong-clocks.ts';
-import { PROFILES } from './swarm/profiles.ts';
-import { swarmRun } from './swarm/swarm-run.ts';
+import { flippedBitsScenario } from './scenarios/flipped-bits.ts';
+import { forgingIntruderScenario } from './scenarios/forging-outsider.ts';
+import { consumerGroupsScenario } from './scenarios/groups.ts';
+import { jobNamesScenario } from './scenarios/job-names.ts';
+import { jobRetriesScenario } from './scenarios/job-retries.ts';
+import { writeAheadJournalScenario } from './scenarios/journal.ts';
+import { largeLogsScenario } from './scenarios/large-logs.ts';
+import { largeTopicsScenario } from './scenarios/large-topics.ts';
+import { ledgerScenario } from './scenarios/ledger.ts';
+import { UNSYNCED_TAILS_PROFILE, logDamageScenario } from './scenarios/log-injuries.ts';
+import { longJobsScenario } from './scenarios/long-jobs.ts';
+import { lostQuorumScenario } from './scenarios/lost-quorum.ts';
+import { lostDiskSectorsScenario } from './scenarios/lost-sectors.ts';
+import { topicNamesScenario } from './scenarios/names.ts';
+import { newVotersScenario } from './scenarios/new-voters.ts';
+import { sequencedSendsScenario } from './scenarios/numbered-sends.ts';
+import { olderDiskCopyScenario } from './scenarios/older-disk.ts';
+import { openFileLimitScenario } from './scenarios/open-files.ts';
+import { overloadScenario } from './scenarios/overload.ts';
+import { plannedRestartsScenario } from './scenarios/planned-restarts.ts';
+import { producerBudgetScenario } from './scenarios/producer-budget.ts';
+import { PROGRESS_SCENARIO_PROFILES, clientProgressScenario } from './scenarios/progress.ts';
+import { jobQueuesScenario } from './scenarios/queues.ts';
+import { idleReplicaDamageScenario } from './scenarios/quiet-damage.ts';
+import { recordIdsScenario } from './scenarios/record-ids.ts';
+import { rateLimitScenario } from './scenarios/rate-limit.ts';
+import {
+  LEADER_REPLACEMENT_SCRIPTS,
+  replacedLeadersScenario,
+} from './scenarios/replaced-leaders.ts';
+import { schedulesScenario } from './scenarios/schedules.ts';
+import { slowGroupsScenario } from './scenarios/slow-groups.ts';
+import { staleReadsScenario } from './scenarios/stale-reads.ts';
+import { transactionsScenario } from './scenarios/transactions.ts';
+import { logTruncationsScenario } from './scenarios/truncations.ts';
+import { queueFairnessScenario } from './scenarios/turns.ts';
+import { WRONG_CLOCK_PROFILES, wrongClocksScenario } from './scenarios/wrong-clocks.ts';
+import { SWARM_PROFILES } from './swarm/profiles.ts';
+import { swarmScenario } from './swarm/swarm-run.ts';
 import type { SwarmOptions } from './swarm/swarm-run.ts';
 
 export type ScenarioOptions = FailoverOptions & SwarmOptions;
@@ -101,64 +107,64 @@ export type ScenarioName =
   | 'wrong-clocks';
 
 export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>> = {
-  compaction: compactionRun,
-  'controller-answers': controllerAnswersRun,
-  'damaged-restart': damagedRestartRun,
-  'damaged-voters': damagedVotersRun,
-  'degraded-brokers': degradedBrokersRun,
+  compaction: compactionScenario,
+  'controller-answers': controllerAnswersScenario,
+  'damaged-restart': damagedRestartScenario,
+  'damaged-voters': damagedVotersScenario,
+  'degraded-brokers': degradedBrokersScenario,
   drills: drillsScenario,
-  failover: failoverRun,
-  'flipped-bits': flippedBitsRun,
-  'forging-outsider': forgingOutsiderRun,
-  groups: groupsRun({ speaksKafka: false }),
-  hostile: (seed, options) => swarmRun(seed, { ...options, profile: 'hostile' }),
-  'job-retries': jobRetriesRun,
-  journal: journalRun,
-  kafka: (seed, options) => failoverRun(seed, { ...options, speaksKafka: true }),
+  failover: failoverScenario,
+  'flipped-bits': flippedBitsScenario,
+  'forging-outsider': forgingIntruderScenario,
+  groups: consumerGroupsScenario({ speaksKafka: false }),
+  hostile: (seed, options) => swarmScenario(seed, { ...options, profile: 'hostile' }),
+  'job-retries': jobRetriesScenario,
+  journal: writeAheadJournalScenario,
+  kafka: (seed, options) => failoverScenario(seed, { ...options, speaksKafka: true }),
   'kafka-proxy': (seed, options) =>
-    failoverRun(seed, { ...options, speaksKafka: true, hasProxies: true }),
-  'kafka-groups': groupsRun({ speaksKafka: true }),
-  'large-logs': largeLogsRun,
-  'large-topics': largeTopicsRun,
-  ledger: ledgerRun,
-  'log-injuries': logInjuriesRun,
-  'long-jobs': longJobsRun,
-  'lost-quorum': lostQuorumRun,
-  'lost-sectors': lostSectorsRun,
-  names: namesRun,
-  'new-voters': newVotersRun,
-  'numbered-sends': numberedSendsRun,
-  'older-disk': olderDiskRun,
-  'open-files': openFilesRun,
-  overload: overloadRun,
-  'planned-restarts': plannedRestartsRun,
-  'producer-budget': producerBudgetRun,
-  progress: progressRun,
-  queues: queuesRun,
-  'quiet-damage': quietDamageRun,
-  'record-ids': recordIdsRun,
-  'job-names': jobNamesRun,
-  'rate-limit': rateLimitRun,
-  'replaced-leaders': replacedLeadersRun,
-  schedules: schedulesRun,
-  'slow-groups': slowGroupsRun,
-  'stale-reads': staleReadsRun,
-  swarm: swarmRun,
-  transactions: transactionsRun,
-  truncations: truncationsRun,
-  turns: turnsRun,
-  'wrong-clocks': wrongClocksRun,
+    failoverScenario(seed, { ...options, speaksKafka: true, hasProxies: true }),
+  'kafka-groups': consumerGroupsScenario({ speaksKafka: true }),
+  'large-logs': largeLogsScenario,
+  'large-topics': largeTopicsScenario,
+  ledger: ledgerScenario,
+  'log-injuries': logDamageScenario,
+  'long-jobs': longJobsScenario,
+  'lost-quorum': lostQuorumScenario,
+  'lost-sectors': lostDiskSectorsScenario,
+  names: topicNamesScenario,
+  'new-voters': newVotersScenario,
+  'numbered-sends': sequencedSendsScenario,
+  'older-disk': olderDiskCopyScenario,
+  'open-files': openFileLimitScenario,
+  overload: overloadScenario,
+  'planned-restarts': plannedRestartsScenario,
+  'producer-budget': producerBudgetScenario,
+  progress: clientProgressScenario,
+  queues: jobQueuesScenario,
+  'quiet-damage': idleReplicaDamageScenario,
+  'record-ids': recordIdsScenario,
+  'job-names': jobNamesScenario,
+  'rate-limit': rateLimitScenario,
+  'replaced-leaders': replacedLeadersScenario,
+  schedules: schedulesScenario,
+  'slow-groups': slowGroupsScenario,
+  'stale-reads': staleReadsScenario,
+  swarm: swarmScenario,
+  transactions: transactionsScenario,
+  truncations: logTruncationsScenario,
+  turns: queueFairnessScenario,
+  'wrong-clocks': wrongClocksScenario,
 };
 
 /** The names that `--profile` accepts. */
 export const PROFILES_BY_SCENARIO: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
-  'degraded-brokers': Object.keys(DEGRADATIONS),
+  'degraded-brokers': Object.keys(BROKER_DEGRADATION_SCRIPTS),
   drills: Object.keys(DRILLS),
-  'log-injuries': [UNSYNCED_TAILS],
-  progress: Object.keys(PROGRESS_PROFILES),
-  'replaced-leaders': Object.keys(REPLACEMENTS),
-  swarm: Object.keys(PROFILES),
-  'wrong-clocks': Object.keys(CLOCK_PROFILES),
+  'log-injuries': [UNSYNCED_TAILS_PROFILE],
+  progress: Object.keys(PROGRESS_SCENARIO_PROFILES),
+  'replaced-leaders': Object.keys(LEADER_REPLACEMENT_SCRIPTS),
+  swarm: Object.keys(SWARM_PROFILES),
+  'wrong-clocks': Object.keys(WRONG_CLOCK_PROFILES),
 };
 
 export const isScenario = (name: string): name is ScenarioName => Object.hasOwn(SCENARIOS, name);
@@ -168,4 +174,4 @@ export const runScenario = (
   name: ScenarioName,
   seed: number | string,
   options: ScenarioOptions = {},
-): Promise<RunStats> => SCENARIOS[name](seed, options);
+): Promise<SimulationRunStats> => SCENARIOS[name](seed, options);

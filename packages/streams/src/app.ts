@@ -24,20 +24,20 @@ import type {
   TableOptions,
   WithoutSerializers,
 } from './api.ts';
-import { deploy, reportRefusedDeployment } from './instance/deployment.ts';
-import type { Deployment } from './instance/deployment.ts';
+import { deployTopology, reportRefusedDeployment } from './instance/deployment.ts';
+import type { TopologyDeployment } from './instance/deployment.ts';
 import { StreamsInstance } from './instance/instance.ts';
-import { Counters, registerStreamsMetrics } from './metrics.ts';
+import { StreamsWorkCounters, registerStreamsMetrics } from './metrics.ts';
 import type { StreamsMetrics } from './metrics.ts';
 import { streamsSettings } from './options.ts';
 import type { StreamsOptions } from './options.ts';
-import { storeOpenerOf } from './queries.ts';
+import { stateStoreOpenerOf } from './queries.ts';
 import type { OpenStore } from './queries.ts';
-import { loadLevelDb, openDiskStorage } from './state/disk-storage.ts';
-import type { Storage } from './state/local-store.ts';
+import { loadLevelDb, openLevelDbStateStorage } from './state/disk-storage.ts';
+import type { StateStoreBackend } from './state/local-store.ts';
 import { MemoryStorage } from './state/memory-storage.ts';
-import { GlobalTableBuilder, streamOf, tableOf } from './topology/builder.ts';
-import { Graph, topologyError } from './topology/graph.ts';
+import { GlobalTableBuilder, buildSourceStream, buildSourceTable } from './topology/builder.ts';
+import { TopologyGraph, topologyError } from './topology/graph.ts';
 
 const READY_POLL_MS = 50;
 
@@ -48,7 +48,7 @@ export class StreamsApp {
   readonly id: string;
   /** Opens a state store for queries, which see only committed data. */
   readonly store: OpenStore;
-  readonly #graph: Graph;
+  readonly #graph: TopologyGraph;
   readonly #unregister: (() => void)[] = [];
   readonly #closing = new AbortController();
   #running: Promise<void> | undefined;
@@ -56,9 +56,9 @@ export class StreamsApp {
   #isClosed = false;
 
   constructor(options: StreamsOptions) {
-    this.#graph = new Graph(streamsSettings(options));
+    this.#graph = new TopologyGraph(streamsSettings(options));
     this.id = options.id;
-    this.store = storeOpenerOf(this.#graph, async () => {
+    this.store = stateStoreOpenerOf(this.#graph, async () => {
       if (this.#isClosed) throw closed();
       if (this.#instance === undefined)
         throw new RelevoError(
@@ -70,7 +70,7 @@ export class StreamsApp {
   }
 
   /** Returns an application's graph of steps. It is for the test driver, and not part of the public API. */
-  static graphOf(app: StreamsApp): Graph {
+  static graphOf(app: StreamsApp): TopologyGraph {
     if (!(app instanceof StreamsApp))
       throw invalidArgument('the application', 'the result of streams(…)', app);
     return app.#graph;
@@ -97,7 +97,7 @@ export class StreamsApp {
     options: StreamOptions<Value>,
   ): Stream<Value | null, Key | null>;
   stream(topic: string | Topic, options: StreamOptions<unknown> = {}): unknown {
-    return streamOf(this.#graph, topic, options);
+    return buildSourceStream(this.#graph, topic, options);
   }
 
   /** Reads a topic from `defineTopic` as a table that holds the last value of each key. */
@@ -111,7 +111,7 @@ export class StreamsApp {
     options?: TableOptions<Value>,
   ): StoredTable<Value, Key>;
   table(topic: string | Topic, options: TableOptions<unknown> = {}): unknown {
-    return tableOf(this.#graph, topic, options);
+    return buildSourceTable(this.#graph, topic, options);
   }
 
   /** Reads all partitions of a topic from `defineTopic` into the memory of each instance. */
@@ -165,7 +165,7 @@ export class StreamsApp {
   metrics(): StreamsMetrics {
     return (
       this.#instance?.metrics() ??
-      Object.assign({ restoreRemaining: 0, lag: [], times: [] }, new Counters())
+      Object.assign({ restoreRemaining: 0, lag: [], times: [] }, new StreamsWorkCounters())
     );
   }
 
@@ -206,7 +206,7 @@ export class StreamsApp {
   /** Deploys the topology and opens the storage. Meanwhile, it stands in for the instance in the client's health. */
   async #prepare(
     relevo: Relevo,
-  ): Promise<{ deployment: Deployment; storage: Storage } | undefined> {
+  ): Promise<{ deployment: TopologyDeployment; storage: StateStoreBackend } | undefined> {
     const { signal } = this.#closing;
     const { clock } = clientPortsOf(relevo);
     let wait: Wait | undefined = {
@@ -218,7 +218,7 @@ export class StreamsApp {
     );
     try {
       const deployment = await retryUntilAvailable(relevo, { signal }, () =>
-        deploy(this.#graph, relevo),
+        deployTopology(this.#graph, relevo),
       );
       wait = undefined;
       return deployment && { deployment, storage: await openStorage(deployment, relevo) };
@@ -236,7 +236,10 @@ export class StreamsApp {
 
 const closed = (): RelevoError => new RelevoError('CLOSED', 'the application is closed');
 
-async function openStorage({ plan, topics }: Deployment, relevo: Relevo): Promise<Storage> {
+async function openStorage(
+  { plan, topics }: TopologyDeployment,
+  relevo: Relevo,
+): Promise<StateStoreBackend> {
   const { state, needsDisk, stateDir, id } = plan.graph.settings;
   const changelogIds = plan.stages
     .flatMap(({ changelogs }) => changelogs)
@@ -251,5 +254,5 @@ async function openStorage({ plan, topics }: Deployment, relevo: Relevo): Promis
     clientPortsOf(relevo).logger.warn('the state is kept in memory', { why, advice });
     return new MemoryStorage();
   }
-  return openDiskStorage(join(stateDir, id), changelogIds, clientPortsOf(relevo));
+  return openLevelDbStateStorage(join(stateDir, id), changelogIds, clientPortsOf(relevo));
 }

@@ -6,12 +6,12 @@
 import { Buffer } from 'node:buffer';
 import type { Topic } from '@relevo/client';
 import { parseOriginOf, appliedTransformsOf } from '@relevo/client/internal';
-import type { Readings } from '@relevo/client/internal';
+import type { SchemaTransformReadings } from '@relevo/client/internal';
 import type { SourceOptions, StateSerializer } from './api.ts';
 import { checkedSerializerOutput } from './output-format.ts';
 import { SerializedValue, hasClassInstances, isThenable } from './values.ts';
 
-export type Codec =
+export type StateStoreCodec =
   /** A serializer from `storedAs`, which is used for every value. */
   | { readonly kind: 'storedAs'; readonly serializer: StateSerializer<unknown> }
   /** Stores a value as the bytes of its input record, and reads it back with the input topic's deserializer. */
@@ -23,12 +23,12 @@ export type Codec =
   | undefined;
 
 /** Thrown if a state store's serializer is missing or unusable. It stops the application, whatever `onError` says. */
-export class CodecError extends TypeError {}
+export class StateStoreCodecError extends TypeError {}
 
 const sourceBytes = new WeakMap<object, Buffer>();
 
 /** Remembers the record bytes of a value that contains class instances, so that stores can save those bytes. */
-export function rememberInstanceBytes(value: unknown, bytes: Buffer): void {
+export function rememberClassInstanceBytes(value: unknown, bytes: Buffer): void {
   if (hasClassInstances(value)) sourceBytes.set(value, bytes);
 }
 
@@ -43,7 +43,7 @@ export function copySourceBytes(original: object, copy: object): void {
   if (bytes !== undefined) sourceBytes.set(copy, bytes);
 }
 
-export function packForStore(codec: Codec, value: unknown): unknown {
+export function packForStore(codec: StateStoreCodec, value: unknown): unknown {
   if (codec === undefined || value === null || value === undefined) return value;
   if (codec.kind === 'source') {
     const bytes = sourceBytes.get(value);
@@ -54,40 +54,42 @@ export function packForStore(codec: Codec, value: unknown): unknown {
   return new SerializedValue(Buffer.from(data).toString('base64'));
 }
 
-export function unpackFromStore(codec: Codec, stored: unknown): unknown {
+export function unpackFromStore(codec: StateStoreCodec, stored: unknown): unknown {
   if (!(stored instanceof SerializedValue)) return stored;
   if (codec === undefined)
-    throw new CodecError('a value was stored with a serializer; give that to storedAs again');
+    throw new StateStoreCodecError(
+      'a value was stored with a serializer; give that to storedAs again',
+    );
   const bytes = Buffer.from(stored.base64, 'base64');
   const value = immediate(codec.serializer.deserialize(bytes));
-  if (codec.kind === 'source') rememberInstanceBytes(value, bytes);
+  if (codec.kind === 'source') rememberClassInstanceBytes(value, bytes);
   return value;
 }
 
-type Carried = { readonly value: unknown; readonly read?: Readings | undefined };
+type Carried = { readonly value: unknown; readonly read?: SchemaTransformReadings | undefined };
 
 /** Returns the event's original JSON if the input topic's schema transformed it. Otherwise returns its value. */
-export function untransformedJson({ value, read }: Carried): unknown {
+export function jsonBeforeSchemaTransform({ value, read }: Carried): unknown {
   const reading = parseOriginOf(value) ?? read?.value;
   return reading?.isConverted && Object.is(reading.output, value) ? reading.input : (value ?? null);
 }
 
 /** Prepares an event's value for storing. If a schema turned the value 500 (cents) into 5, the 500 is stored. */
-export function packEvent(codec: Codec, event: Carried): unknown {
+export function packEventValueForStore(codec: StateStoreCodec, event: Carried): unknown {
   const { value } = event;
   const isScalar = codec?.kind === 'source' && typeof value !== 'object' && event.read?.value;
-  if (!isScalar || untransformedJson(event) === value) return packForStore(codec, value);
+  if (!isScalar || jsonBeforeSchemaTransform(event) === value) return packForStore(codec, value);
   return new SerializedValue(
-    Buffer.from(JSON.stringify(untransformedJson(event))).toString('base64'),
+    Buffer.from(JSON.stringify(jsonBeforeSchemaTransform(event))).toString('base64'),
   );
 }
 
 /** For a value read back from storage, returns how it looked before and after its topic's schema transformed it. */
-export function storedTransformsOf(
-  codec: Codec,
+export function storedSchemaTransformsOf(
+  codec: StateStoreCodec,
   stored: unknown,
   value: unknown,
-): Readings | undefined {
+): SchemaTransformReadings | undefined {
   if (typeof value === 'object') return parseOriginOf(value) && { value: parseOriginOf(value) };
   if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof SerializedValue))
     return undefined;
@@ -99,7 +101,7 @@ function immediate(result: unknown): unknown {
   if (!isThenable(result)) return result;
   // Ignore the promise's rejection, because the error below is reported instead.
   result.then(undefined, () => undefined);
-  throw new CodecError(
+  throw new StateStoreCodecError(
     'the serializer of a store or repartition topic returned a promise; give storedAs a synchronous one',
   );
 }

@@ -6,26 +6,26 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { memberOf, parseOriginOf } from '@relevo/client/internal';
-import type { ParseOrigin, Readings } from '@relevo/client/internal';
-import { withComputedValue } from './operators/operator.ts';
+import type { ParseOrigin, SchemaTransformReadings } from '@relevo/client/internal';
+import { eventWithComputedValue } from './operators/operator.ts';
 import type { Event } from './operators/operator.ts';
 import { isPlainObject } from './values.ts';
 
 type Step = (value: unknown) => unknown;
 
 /** The user's functions (`steps`) that turned a record's value into `result`, kept so that they can be rerun. */
-interface Derivation extends Readings {
+interface Derivation extends SchemaTransformReadings {
   readonly result?: unknown;
   readonly steps?: readonly Step[];
 }
 
 /** Returns a copy of the event whose value is `step(event.value)`. */
-export const withMappedValue = (event: Event, step: Step): Event =>
-  withDerivedValue(event, step, step(event.value));
+export const eventWithMappedValue = (event: Event, step: Step): Event =>
+  eventWithDerivedValue(event, step, step(event.value));
 
 /** Returns a copy of the event with the value `result`. `step` is the user's function that computed `result`. */
-export function withDerivedValue(event: Event, step: Step, result: unknown): Event {
-  const next = withComputedValue(event, result);
+export function eventWithDerivedValue(event: Event, step: Step, result: unknown): Event {
+  const next = eventWithComputedValue(event, result);
   const read: Derivation | undefined = event.read;
   const reading = read?.value;
   if (!read || !reading?.keepsType || parseOriginOf(result)) return next;
@@ -33,7 +33,7 @@ export function withDerivedValue(event: Event, step: Step, result: unknown): Eve
   // If a function that we did not record has changed the value, we cannot rerun the computation.
   if (!isContinued && !isDeepStrictEqual(event.value, reading.output)) return next;
   const steps = isContinued ? [...read.steps, step] : [step];
-  const isConstant: Readings['isConstant'] = (value, path) =>
+  const isConstant: SchemaTransformReadings['isConstant'] = (value, path) =>
     isDeepStrictEqual(value, result) && staysTheSame(reading, steps, result, path);
   const derivation: Derivation = { ...next.read, result, steps, isConstant };
   return { ...next, read: derivation };

@@ -1,13 +1,13 @@
 /** Deserializes the key and value of an input record. It is synchronous, unless the user's deserializer is async. */
 import type { Buffer } from 'node:buffer';
-import type { Readings } from '@relevo/client/internal';
+import type { SchemaTransformReadings } from '@relevo/client/internal';
 import type { RecordInfo, SourceOptions } from './api.ts';
-import { rememberInstanceBytes } from './codec.ts';
-import { losesDigits } from './large-integers.ts';
+import { rememberClassInstanceBytes } from './codec.ts';
+import { jsonParseLosesDigits } from './large-integers.ts';
 import type { TaskContext } from './operators/operator.ts';
 import { jsonTextOf, decodeUtf8 } from './record-text.ts';
 import type { TopicPartition } from '@relevo/client';
-import { isThenable, keyText } from './values.ts';
+import { isThenable, recordKeyToText } from './values.ts';
 
 type Serializers = Pick<SourceOptions<unknown>, 'key' | 'value'>;
 type Warn = (event: string) => void;
@@ -22,7 +22,7 @@ export interface RecordBytes {
 export interface DeserializedFields {
   readonly key: string | null;
   readonly value: unknown;
-  readonly read?: Readings | undefined;
+  readonly read?: SchemaTransformReadings | undefined;
 }
 
 export function deserialize(
@@ -33,9 +33,9 @@ export function deserialize(
   const key = record.key && (keys ? keys.deserialize(record.key) : decodeUtf8(record.key, 'key'));
   return keys && isThenable(key)
     ? Promise.resolve(key).then((awaited) =>
-        withValue(keyText(awaited), record.value, values, warn),
+        withValue(recordKeyToText(awaited), record.value, values, warn),
       )
-    : withValue(keys ? keyText(key) : (key as string | null), record.value, values, warn);
+    : withValue(keys ? recordKeyToText(key) : (key as string | null), record.value, values, warn);
 }
 
 /** Deserializes the records of one partition for a task, which cannot await. */
@@ -99,14 +99,14 @@ function withValue(
   const value = values.deserialize(bytes) ?? null;
   if (isThenable(value))
     return Promise.resolve(value).then((awaited) => ({ key, value: awaited ?? null }));
-  rememberInstanceBytes(value, bytes);
+  rememberClassInstanceBytes(value, bytes);
   return { key, value };
 }
 
 function jsonIn(bytes: Buffer, warn: Warn): unknown {
   const text = jsonTextOf(bytes);
   const value: unknown = JSON.parse(text);
-  if (losesDigits(text))
+  if (jsonParseLosesDigits(text))
     warn('large integers are rounded; give the source and its outputs { value: bigintJson() }');
   return value;
 }

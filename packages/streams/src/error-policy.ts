@@ -2,10 +2,10 @@
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import { invalidArgument, withHealthProblem } from '@relevo/client/internal';
-import { CodecError } from './codec.ts';
+import { StateStoreCodecError } from './codec.ts';
 import { requireSynchronous } from './operators/operator.ts';
 import { isErrorPolicy } from './options.ts';
-import type { ErrorPolicy, FailedRecord, Settings } from './options.ts';
+import type { ErrorPolicy, FailedRecord, ResolvedStreamsSettings } from './options.ts';
 
 const ERROR_LENGTH_MAX = 2_000;
 
@@ -29,8 +29,12 @@ export class RecordFailure {
   }
 
   /** Applies the `onError` option. Returns 'skip', a dead-letter topic, or the error that stops the application. */
-  applyPolicy({ onError, deadLetterTopics }: Settings): Exclude<ErrorPolicy, 'stop'> | RelevoError {
-    if (this.#cause instanceof CodecError) return this.fatal('onError does not apply to this');
+  applyPolicy({
+    onError,
+    deadLetterTopics,
+  }: ResolvedStreamsSettings): Exclude<ErrorPolicy, 'stop'> | RelevoError {
+    if (this.#cause instanceof StateStoreCodecError)
+      return this.fatal('onError does not apply to this');
     if (onError === 'stop')
       return this.fatal("mend that, or set onError to 'skip' or { deadLetterTopic }");
     if (typeof onError !== 'function') return onError;

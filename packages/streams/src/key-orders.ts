@@ -4,14 +4,14 @@
  * them, because they would no longer match the keys in existing stores and repartition topics.
  */
 import { emitWarning } from '@relevo/client/internal';
-import type { Settings } from './options.ts';
+import type { ResolvedStreamsSettings } from './options.ts';
 
 /** The most distinct sets of property names to remember from JSON record keys. It bounds the memory used. */
 const ORDERS_MAX = 1_000;
 /** For each application, the order in which each set of property names was first seen. */
-const applications = new WeakMap<Settings, Map<string, string> | 'warned'>();
+const applications = new WeakMap<ResolvedStreamsSettings, Map<string, string> | 'warned'>();
 
-export function checkKeyOrder(settings: Settings, key: string): void {
+export function checkJsonKeyFieldOrder(settings: ResolvedStreamsSettings, key: string): void {
   if (key[0] !== '{' && key[0] !== '[') return;
   const orders = applications.get(settings) ?? new Map<string, string>();
   if (orders === 'warned' || !/\{\s*"/.test(key)) return;

@@ -25,7 +25,7 @@ export function bigintJson<Value>(): {
 }
 
 /** Whether the JSON text has an integer so large that `JSON.parse` would change its digits. */
-export const losesDigits = (json: string): boolean =>
+export const jsonParseLosesDigits = (json: string): boolean =>
   hasManyDigits(json) &&
   (json.match(STRING_OR_NUMBER) ?? []).some(
     (token) => isLarge(token) && String(Number(token)) !== token,

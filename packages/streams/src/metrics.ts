@@ -1,9 +1,9 @@
 import { metricFamily } from '@relevo/client/internal';
 import type { RegisterMetrics } from '@relevo/client/internal';
-import type { PartitionTime } from '@relevo/domain/stream-times';
+import type { PartitionEventTime } from '@relevo/domain/stream-times';
 
 /** Counts of this instance's work since it started. Processed records are counted once they are committed. */
-export class Counters {
+export class StreamsWorkCounters {
   /** The records that were read from input topics. */
   recordsRead = 0;
   /** The records that were written, except to internal topics. */
@@ -22,7 +22,7 @@ export class Counters {
   commitsFailed = 0;
 }
 
-export interface StreamsMetrics extends Readonly<Counters> {
+export interface StreamsMetrics extends Readonly<StreamsWorkCounters> {
   /** About how many changelog records must still be read to restore the state stores. */
   readonly restoreRemaining: number;
   /** For each input and repartition partition, about how many records are not yet processed and committed. */
@@ -32,10 +32,14 @@ export interface StreamsMetrics extends Readonly<Counters> {
     readonly records: number;
   }[];
   /** The event time of this instance's partitions that feed a window or timer, and for how long it has not moved. */
-  readonly times: readonly (PartitionTime & { readonly stillMs: number })[];
+  readonly times: readonly (PartitionEventTime & { readonly stillMs: number })[];
 }
 
-const COUNTERS: readonly (readonly [field: keyof Counters, name: string, help: string])[] = [
+const COUNTERS: readonly (readonly [
+  field: keyof StreamsWorkCounters,
+  name: string,
+  help: string,
+])[] = [
   [
     'recordsRead',
     'relevo_streams_records_read_total',
@@ -80,7 +84,7 @@ const COUNTERS: readonly (readonly [field: keyof Counters, name: string, help: s
   ],
 ];
 
-export function addCounters(sum: Counters, more: Counters): void {
+export function addStreamsCounters(sum: StreamsWorkCounters, more: StreamsWorkCounters): void {
   for (const [field] of COUNTERS) sum[field] += more[field];
 }
 

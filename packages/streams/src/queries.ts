@@ -2,23 +2,27 @@
 import { RelevoError } from '@relevo/client';
 import { partitionForKey, unknownOptionError } from '@relevo/client/internal';
 import type { KeyLocation, KeyValueStore, Queryable } from './api.ts';
-import { tableLayout } from './operators/tables.ts';
-import type { GlobalStore } from './state/global-store.ts';
-import type { LocalStore } from './state/local-store.ts';
-import { RowQueries, WindowQueries } from './store-queries.ts';
+import { tableStoreLayout } from './operators/tables.ts';
+import type { GlobalTableStore } from './state/global-store.ts';
+import type { LocalStateStore } from './state/local-store.ts';
+import { KeyValueStoreQueries, WindowStoreQueries } from './store-queries.ts';
 import type { StorePartitions } from './store-queries.ts';
 import { topologyError } from './topology/graph.ts';
-import type { Graph, Step } from './topology/graph.ts';
+import type { TopologyGraph, TopologyStep } from './topology/graph.ts';
 import type { TopologyPlan, SubTopology } from './topology/plan.ts';
 
-export interface StoreHost {
+export interface StateStoreHost {
   readonly plan: TopologyPlan;
   wallMs(): number;
   /** Returns the sub-topology's partitions that are assigned to this instance, including those still restoring. */
   partitionsOf(stage: SubTopology): readonly number[];
   /** Returns a partition's local store, or undefined if another instance has it or it is not restored yet. */
-  currentStore(stage: SubTopology, changelog: string, partition: number): LocalStore | undefined;
-  globalStore(name: string): GlobalStore;
+  currentStore(
+    stage: SubTopology,
+    changelog: string,
+    partition: number,
+  ): LocalStateStore | undefined;
+  globalStore(name: string): GlobalTableStore;
   locate(stage: SubTopology, partition: number): Promise<KeyLocation>;
 }
 
@@ -29,8 +33,8 @@ export interface OpenStore {
 }
 
 /** Creates the `app.store` function, which opens a state store for queries. */
-export const storeOpenerOf =
-  (graph: Graph, host: () => Promise<StoreHost>): OpenStore =>
+export const stateStoreOpenerOf =
+  (graph: TopologyGraph, host: () => Promise<StateStoreHost>): OpenStore =>
   (wanted: Queryable<unknown> | string) => {
     const name = typeof wanted === 'string' ? wanted : wanted?.storeName;
     if (name === undefined)
@@ -39,7 +43,7 @@ export const storeOpenerOf =
       );
     const table = graph.globalTables.find((each) => each.name === name);
     if (table !== undefined)
-      return new RowQueries(tableLayout(table.codec), async () =>
+      return new KeyValueStoreQueries(tableStoreLayout(table.codec), async () =>
         globalPartition(await host(), name),
       );
     const step = graph.steps.find(({ store }) => store === name);
@@ -55,11 +59,11 @@ export const storeOpenerOf =
     const open = async (): Promise<StorePartitions> => partitionsOf(await host(), step, name);
     // The overloads of `OpenStore` give the caller its store type, hence the cast.
     return step.layout.kind === 'rows'
-      ? new RowQueries(step.layout, open)
-      : (new WindowQueries(step.layout, open) as never);
+      ? new KeyValueStoreQueries(step.layout, open)
+      : (new WindowStoreQueries(step.layout, open) as never);
   };
 
-function partitionsOf(host: StoreHost, step: Step, name: string): StorePartitions {
+function partitionsOf(host: StateStoreHost, step: TopologyStep, name: string): StorePartitions {
   const stage = host.plan.subTopologyOf(step);
   const changelog = host.plan.graph.internalTopic(name, 'changelog');
   return {
@@ -76,7 +80,7 @@ function partitionsOf(host: StoreHost, step: Step, name: string): StorePartition
   };
 }
 
-function globalPartition(host: StoreHost, name: string): StorePartitions {
+function globalPartition(host: StateStoreHost, name: string): StorePartitions {
   const address = host.plan.graph.settings.address || undefined;
   return {
     wallMs: host.wallMs(),

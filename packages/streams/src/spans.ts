@@ -10,7 +10,7 @@ interface OpenSpan {
   holders: number;
 }
 
-export class Spans {
+export class StreamsTraceSpans {
   readonly #tracing: Tracing;
   readonly #group: string;
   #current: OpenSpan | undefined;

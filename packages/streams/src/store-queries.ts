@@ -9,10 +9,14 @@ import type {
   Windowed,
 } from './api.ts';
 import { unpackFromStore } from './codec.ts';
-import type { Period, RowLayout, WindowLayout } from './operators/operator.ts';
+import type {
+  EventTimeRange,
+  KeyValueStoreLayout,
+  WindowStoreLayout,
+} from './operators/operator.ts';
 import type { KeyRange, ReadableStore } from './state/local-store.ts';
 import { topologyError } from './topology/graph.ts';
-import { TIME_MAX_MS, checkedTimestamp, decodeStoredValue, keyText } from './values.ts';
+import { TIME_MAX_MS, checkedTimestamp, decodeStoredValue, recordKeyToText } from './values.ts';
 
 export interface StorePartitions {
   readonly wallMs: number;
@@ -40,7 +44,10 @@ class StoreQueries<Layout> {
   }
 }
 
-export class RowQueries extends StoreQueries<RowLayout> implements KeyValueStore<unknown> {
+export class KeyValueStoreQueries
+  extends StoreQueries<KeyValueStoreLayout>
+  implements KeyValueStore<unknown>
+{
   async get(given: string): Promise<unknown> {
     const partitions = await this.open();
     const key = checkedKey(given);
@@ -81,7 +88,10 @@ export class RowQueries extends StoreQueries<RowLayout> implements KeyValueStore
   }
 }
 
-export class WindowQueries extends StoreQueries<WindowLayout> implements WindowStore<unknown> {
+export class WindowStoreQueries
+  extends StoreQueries<WindowStoreLayout>
+  implements WindowStore<unknown>
+{
   async get(key: string, time?: number | Date): Promise<Windowed<unknown>[]> {
     const partitions = await this.open();
     const timeMs = checkedTimestamp('the time', time ?? partitions.wallMs);
@@ -106,7 +116,7 @@ export class WindowQueries extends StoreQueries<WindowLayout> implements WindowS
   async #find(
     partitions: StorePartitions,
     key: string,
-    period: Period,
+    period: EventTimeRange,
   ): Promise<Windowed<unknown>[]> {
     const partition = partitions.partitionOf(key);
     const store = partitions.store(partition);
@@ -126,7 +136,7 @@ export class WindowQueries extends StoreQueries<WindowLayout> implements WindowS
   async *#scan(
     partitions: StorePartitions,
     partition: number,
-    period: Period,
+    period: EventTimeRange,
     suffix = '',
   ): AsyncGenerator<Windowed<unknown>> {
     for (const range of this.layout.ranges(period)) {
@@ -135,7 +145,7 @@ export class WindowQueries extends StoreQueries<WindowLayout> implements WindowS
     }
   }
 
-  #overlaps(window: Windowed<unknown>, period: Period): boolean {
+  #overlaps(window: Windowed<unknown>, period: EventTimeRange): boolean {
     return period.fromMs < period.toMs && this.layout.overlaps(window, period);
   }
 
@@ -186,7 +196,7 @@ function afterPrefix(prefix: string): string | undefined {
   return at < 0 ? undefined : prefix.slice(0, at) + String.fromCharCode(prefix.charCodeAt(at) + 1);
 }
 
-function periodOf(times: TimeBounds): Period {
+function periodOf(times: TimeBounds): EventTimeRange {
   checkOptionNames('range of times', times, { from: true, to: true });
   const { from = 0, to = Infinity } = times;
   return {
@@ -196,7 +206,7 @@ function periodOf(times: TimeBounds): Period {
 }
 
 function checkedKey(key: unknown): string {
-  const text = keyText(key);
+  const text = recordKeyToText(key);
   if (text === null) throw topologyError('a query needs a key');
   return text;
 }

@@ -8,16 +8,16 @@ import {
   encodeRecord,
   isTopic,
   noteParseOrigin,
-  partDecoder,
+  keyOrValueDecoder,
   appliedTransformsOf,
 } from '@relevo/client/internal';
-import type { Readings, SchemaRegistryClient } from '@relevo/client/internal';
-import type { Codec } from './codec.ts';
-import { CodecError, rememberSourceBytes, rememberInstanceBytes } from './codec.ts';
+import type { SchemaTransformReadings, SchemaRegistryClient } from '@relevo/client/internal';
+import type { StateStoreCodec } from './codec.ts';
+import { StateStoreCodecError, rememberSourceBytes, rememberClassInstanceBytes } from './codec.ts';
 import type { DeserializedFields, RecordBytes } from './deserialization.ts';
 import { serializeOutput } from './output-format.ts';
 import { decodeUtf8 } from './record-text.ts';
-import { decodeStoredValue, encodeStoredValue, keyText } from './values.ts';
+import { decodeStoredValue, encodeStoredValue, recordKeyToText } from './values.ts';
 
 export const topicNameOf = (topic: string | Topic): string => (isTopic(topic) ? topic.name : topic);
 
@@ -25,7 +25,7 @@ export const topicNameOf = (topic: string | Topic): string => (isTopic(topic) ? 
 export const hasTextKeys = ({ key }: Topic): boolean => key.serializer === serializers.string;
 
 /** Decodes a record's key and value. Throws if they are invalid, or `SchemaPending` while a schema is being fetched. */
-export function decodeFields(
+export function decodeRecordKeyAndValue(
   topic: Topic,
   record: RecordBytes,
   registry: SchemaRegistryClient | undefined,
@@ -34,9 +34,10 @@ export function decodeFields(
     record.key &&
     (hasTextKeys(topic)
       ? decodeUtf8(record.key, 'key')
-      : partDecoder(topic.key, record, registry, topic.name)());
-  const value = record.value && (partDecoder(topic.value, record, registry, topic.name)() ?? null);
-  if (topic.value.serializer && record.value) rememberInstanceBytes(value, record.value);
+      : keyOrValueDecoder(topic.key, record, registry, topic.name)());
+  const value =
+    record.value && (keyOrValueDecoder(topic.value, record, registry, topic.name)() ?? null);
+  if (topic.value.serializer && record.value) rememberClassInstanceBytes(value, record.value);
   if (topic.value.schema?.schemaType === 'JSON' && record.value)
     rememberSourceBytes(value, record.value);
   return {
@@ -47,7 +48,7 @@ export function decodeFields(
 }
 
 const textOfKey = (key: unknown): string | null =>
-  keyText(typeof key === 'object' && key !== null ? serializeOutput(key) : key);
+  recordKeyToText(typeof key === 'object' && key !== null ? serializeOutput(key) : key);
 
 /**
  * Prevents a key from being transformed twice, by the input topic's schema and again by the output
@@ -59,7 +60,7 @@ export function withKeyTransformNoted(
   key: unknown,
   { name, key: { schema } }: Topic,
   sources: readonly (Topic | undefined)[],
-): Readings | undefined {
+): SchemaTransformReadings | undefined {
   const { read } = event;
   if (read?.key || !sources.every((source) => source?.key.schema)) return read;
   const conversion = schema?.conversionOf?.(key);
@@ -82,18 +83,21 @@ export function withKeyTransformNoted(
  * readable after a schema change, without the registry. JSON and Protobuf are stored as bytes. Avro
  * bytes are unreadable without their original schema, so Avro values are stored decoded.
  */
-export function topicCodec({ name, value: { schema, serializer } }: Topic): Codec {
+export function topicCodec({ name, value: { schema, serializer } }: Topic): StateStoreCodec {
   if (schema === undefined) return serializer && { kind: 'source', serializer };
   const topic = defineTopic(name, { value: schema });
   const write = (value: unknown): Buffer =>
     Buffer.from(encodeRecord(topic, { key: null, value, headers: [] }).value ?? '');
   const read = (bytesOf: () => Buffer): unknown => {
     try {
-      return decodeFields(topic, { offset: 0, key: null, value: bytesOf(), headers: [] }, undefined)
-        .value;
+      return decodeRecordKeyAndValue(
+        topic,
+        { offset: 0, key: null, value: bytesOf(), headers: [] },
+        undefined,
+      ).value;
     } catch (cause) {
       const message = `a stored value of topic "${name}" does not fit its definition (${messageOf(cause)}); undo that change, or use relevo streams reset`;
-      throw new CodecError(message, { cause });
+      throw new StateStoreCodecError(message, { cause });
     }
   };
   if (schema.schemaType !== 'AVRO') {

@@ -90,7 +90,7 @@ export const isThenable = (value: unknown): value is PromiseLike<unknown> =>
   'then' in value &&
   typeof value.then === 'function';
 
-export function keyText(key: unknown): string | null {
+export function recordKeyToText(key: unknown): string | null {
   if (key === null || key === undefined) return null;
   if (typeof key === 'number' && Number.isInteger(key) && !Number.isSafeInteger(key))
     throw new RangeError(

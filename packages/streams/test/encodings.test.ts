@@ -1,17 +1,17 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { resultEvent } from '../src/operators/operator.ts';
+import { createResultEvent } from '../src/operators/operator.ts';
 import { MemoryStorage } from '../src/state/memory-storage.ts';
-import { Store } from '../src/state/store.ts';
+import { TaskStateStore } from '../src/state/store.ts';
 import {
   decodeRepartitionMessage,
-  decodeValue,
-  encodeEvent,
+  decodeRepartitionValue,
+  encodeRepartitionEvent,
 } from '../src/task/repartition-format.ts';
 import { decodeStoredValue, encodeStoredValue } from '../src/values.ts';
 
-const newStore = (): Store =>
-  new Store(new MemoryStorage().open('log', 0), { grow() {}, stop() {} });
+const newStore = (): TaskStateStore =>
+  new TaskStateStore(new MemoryStorage().open('log', 0), { grow() {}, stop() {} });
 
 test('a store gives what its changelog would give', () => {
   const odd = fc.constantFrom<unknown>(
@@ -53,10 +53,10 @@ test('an event keeps its times and its value in a repartition topic', () => {
   fc.assert(
     fc.property(time, time, fc.json(), fc.boolean(), (watermarkMs, timestamp, json, isAhead) => {
       const value: unknown = JSON.parse(json);
-      const text = encodeEvent(
+      const text = encodeRepartitionEvent(
         7,
         watermarkMs,
-        resultEvent('key', value, timestamp, watermarkMs + 3),
+        createResultEvent('key', value, timestamp, watermarkMs + 3),
         isAhead,
       );
       const message = decodeRepartitionMessage(text);
@@ -67,7 +67,7 @@ test('an event keeps its times and its value in a repartition topic', () => {
         partitionTimeMs: watermarkMs + 3,
         isAhead,
       });
-      expect(decodeValue(text, message)).toEqual(value);
+      expect(decodeRepartitionValue(text, message)).toEqual(value);
     }),
   );
 });

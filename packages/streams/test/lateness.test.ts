@@ -1,5 +1,5 @@
 /** The plain rule for late records. `backlog-model.test.ts` checks it with random topologies. */
-import { PartitionClock } from '#compiled/task/partition-clock';
+import { PartitionEventTimeClock } from '#compiled/task/partition-clock';
 import { tumbling } from '@relevo/streams';
 import { expect, test } from 'vitest';
 import { drive, values } from './drive.ts';
@@ -73,6 +73,6 @@ test.each([
 ])(
   'it goes on from the highest timestamp that the lenient rule has stored: %s',
   (stored, timeMs) => {
-    expect(new PartitionClock(stored, 1_000, 'plain').timeMs).toBe(timeMs);
+    expect(new PartitionEventTimeClock(stored, 1_000, 'plain').timeMs).toBe(timeMs);
   },
 );

@@ -2,10 +2,10 @@ import { join } from 'node:path';
 import { localZoneSettings } from '@relevo/node/config/local-zones';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { storeLocation } from '@relevo/node/config/paths';
-import { secureSettings } from './cluster-security.ts';
+import { resolveObjectStoreLocation } from '@relevo/node/config/paths';
+import { testClusterSecuritySettings } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
-import type { BrokerSettings, CheckedOptions } from './options.ts';
+import type { BrokerSettings, ValidatedTestClusterOptions } from './options.ts';
 
 const VOTERS_MAX = 3;
 
@@ -45,7 +45,7 @@ const LONG_TIMEOUTS: BrokerSettings = {
 };
 
 /** Where the broker with this port listens. */
-export const addressOf = (port: number): string => `127.0.0.1:${port}`;
+export const testBrokerAddress = (port: number): string => `127.0.0.1:${port}`;
 
 /** Builds each broker's configuration. Throws a TypeError or ConfigError that lists the mistakes in `settings`. */
 export function brokerConfigs(
@@ -58,17 +58,17 @@ export function brokerConfigs(
     mqttPorts,
     founders: count,
   }: Omit<DataDirectory, 'release' | 'with' | 'removed'>,
-  { settings, secure, mqtt, zones }: CheckedOptions,
+  { settings, secure, mqtt, zones }: ValidatedTestClusterOptions,
 ): readonly NodeConfig[] {
-  const addresses = ports.map(addressOf);
-  const kafkaAddresses = kafkaPorts.map(addressOf);
-  const httpAddresses = httpPorts.map(addressOf);
+  const addresses = ports.map(testBrokerAddress);
+  const kafkaAddresses = kafkaPorts.map(testBrokerAddress);
+  const httpAddresses = httpPorts.map(testBrokerAddress);
   for (const [name, instead] of Object.entries(FIXED)) {
     if (Object.hasOwn(settings, name)) {
       throw new TypeError(`settings: ${name} cannot be set for startCluster: ${instead}`);
     }
   }
-  const security = secure ? secureSettings(path) : {};
+  const security = secure ? testClusterSecuritySettings(path) : {};
   const taken = Object.keys(security).find((name) => Object.hasOwn(settings, name));
   if (taken !== undefined) {
     throw new TypeError(
@@ -101,7 +101,7 @@ export function brokerConfigs(
         'listener.grpc': address,
         'listener.http': httpAddresses[index],
         'listener.kafka': kafkaAddresses[index],
-        'listener.mqtt': mqtt ? mqttPorts.map(addressOf)[index] : 'none',
+        'listener.mqtt': mqtt ? mqttPorts.map(testBrokerAddress)[index] : 'none',
         // An added broker bootstraps from all earlier ones, as the first voters may be
         // decommissioned.
         ...(index < count
@@ -115,6 +115,6 @@ export function brokerConfigs(
   const context = { environment: process.env, warn: () => undefined };
   return configs.map((config) => ({
     ...config,
-    'archive.store': storeLocation(config['archive.store'], context),
+    'archive.store': resolveObjectStoreLocation(config['archive.store'], context),
   }));
 }

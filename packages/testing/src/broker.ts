@@ -7,8 +7,8 @@ import { serveHttp } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
 import { BrokerLifetime } from './broker-lifetime.ts';
-import { killablePorts } from './killable-ports.ts';
-import type { KillablePorts } from './killable-ports.ts';
+import { createKillableBrokerIo } from './killable-ports.ts';
+import type { KillableBrokerIo } from './killable-ports.ts';
 
 /** How often a starting broker is asked whether it is ready. */
 const POLL_MS = 3;
@@ -29,7 +29,7 @@ type ClusterImage = ReturnType<BrokerParts['image']>;
 /** One run of a broker, from its start until it is killed or shut down. */
 interface Run {
   readonly life: BrokerLifetime;
-  readonly ports: KillablePorts;
+  readonly ports: KillableBrokerIo;
   readonly node: Node;
   image: () => ClusterImage | undefined;
 }
@@ -164,7 +164,7 @@ export class TestBroker {
     const { config, flush, logger } = this.#options;
     const life = new BrokerLifetime();
     const isReady = (): boolean => run.node.unready() === undefined;
-    const ports = killablePorts(life, { config, flush, logger, isReady });
+    const ports = createKillableBrokerIo(life, { config, flush, logger, isReady });
     const run: Run = {
       life,
       ports,

@@ -20,15 +20,15 @@ const FILES = {
 } as const;
 
 /** The broker settings for TLS and authentication, with their files under the cluster's directory `path`. */
-export const secureSettings = (path: string): BrokerSettings => ({
+export const testClusterSecuritySettings = (path: string): BrokerSettings => ({
   'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',
   ...Object.fromEntries(
     Object.entries(FILES).map(([key, name]) => [key, join(path, FOLDER, name)]),
   ),
 });
 
-/** Writes the files that `secureSettings` names. */
-export async function createSecurity(path: string): Promise<ClusterSecurity> {
+/** Writes the files that `testClusterSecuritySettings` names. */
+export async function writeTestSecurityFiles(path: string): Promise<ClusterSecurity> {
   const authority = await createCertificate({ subject: 'CN=Relevo test CA' });
   const hosts = ['127.0.0.1', 'localhost'];
   const broker = await createCertificate({ subject: 'CN=broker', hosts }, authority);

@@ -8,9 +8,9 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
-import { dataEntries } from '@relevo/runtime/data-entries';
+import { listDataDirectory } from '@relevo/runtime/data-entries';
 import { isIntegerInRange } from './options.ts';
-import { removeAfterExit } from './remove-after-exit.ts';
+import { removeDirectoryAfterExit } from './remove-after-exit.ts';
 
 export interface DataDirectory {
   readonly path: string;
@@ -63,7 +63,7 @@ export function openDataDirectory(options: DataDirectoryOptions): DataDirectory 
   const made = mkdtempSync(join(tmpdir(), 'relevo-testing-'));
   if (temporary.size === 0) process.on('exit', removeAll);
   temporary.add(made);
-  const cancel = removeAfterExit(made);
+  const cancel = removeDirectoryAfterExit(made);
   const description = {
     clusterId: newClusterId(),
     ports,
@@ -124,7 +124,7 @@ function keptDirectory(
   const found = existsSync(file) ? readDescription(file) : undefined;
   if (found === undefined) {
     mkdirSync(path, { recursive: true });
-    if (dataEntries(path).length > 0) {
+    if (listDataDirectory(path).length > 0) {
       throw new Error(
         `${path} is not empty, and has no cluster of startCluster: use a new or empty directory`,
       );

@@ -12,33 +12,33 @@ import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { cryptography } from '@relevo/runtime/cryptography';
 import { hmacSha256 } from '@relevo/runtime/hmac';
-import { memory } from '@relevo/runtime/memory';
+import { sharedBufferPool } from '@relevo/runtime/memory';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { createNetwork } from '@relevo/runtime/network';
 import type { Network } from '@relevo/runtime/network';
 import { registryGet } from '@relevo/runtime/registry-get';
-import { sourceLogins } from '@relevo/runtime/source-logins';
+import { mirrorSourceLogins } from '@relevo/runtime/source-logins';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
-import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
+import { networkOptions, openArchiveObjectStore, readSecrets } from '@relevo/server/machine-setup';
 import type { BrokerLifetime } from './broker-lifetime.ts';
 import { KillableDisk } from './killable-disk.ts';
 import type { KillableDiskOptions } from './killable-disk.ts';
 import { KillableSockets } from './killable-sockets.ts';
 import { KillableTransport } from './killable-transport.ts';
 
-export interface KillablePortsOptions extends KillableDiskOptions {
+export interface KillableBrokerIoOptions extends KillableDiskOptions {
   readonly config: NodeConfig;
   readonly logger: Logger;
   readonly isReady: () => boolean;
 }
 
-export type KillablePorts = NodeDeps &
+export type KillableBrokerIo = NodeDeps &
   Pick<Network, 'listenPorts'> & { readonly metrics: PromMetrics };
 
-export function killablePorts(
+export function createKillableBrokerIo(
   life: BrokerLifetime,
-  { config, flush, logger, isReady }: KillablePortsOptions,
-): KillablePorts {
+  { config, flush, logger, isReady }: KillableBrokerIoOptions,
+): KillableBrokerIo {
   const threadBudget = createThreadBudget(new KillableTimers(life));
   const { transport, sockets, listenPorts, tokens, certificates, tlsRefusal, closeTls } =
     createNetwork(networkOptions(config), { logger, threadBudget, describe: { isReady } });
@@ -53,7 +53,7 @@ export function killablePorts(
     listenPorts,
     logger,
     metrics: new PromMetrics(),
-    memory,
+    memory: sharedBufferPool,
     threadBudget,
     crc32c,
     hmacSha256,
@@ -74,8 +74,8 @@ export function killablePorts(
     objectStore: mortalStore(life, config),
     registryGet: (request) => life.unlessKilled(registryGet(request)),
     sourceLogins: {
-      postForm: (...args) => life.unlessKilled(sourceLogins.postForm(...args)),
-      signForMsk: (request) => life.unlessKilled(sourceLogins.signForMsk(request)),
+      postForm: (...args) => life.unlessKilled(mirrorSourceLogins.postForm(...args)),
+      signForMsk: (request) => life.unlessKilled(mirrorSourceLogins.signForMsk(request)),
     },
     ...readSecrets(config, (reason) => logger.warn(reason)),
   };
@@ -86,7 +86,7 @@ function mortalStore(life: BrokerLifetime, config: NodeConfig): ObjectStore | un
   const calls = new AbortController();
   setMaxListeners(0, calls.signal);
   life.onEnd(() => calls.abort());
-  const store = openStore(config, calls.signal);
+  const store = openArchiveObjectStore(config, calls.signal);
   return (
     store && {
       location: store.location,

@@ -6,11 +6,11 @@ import type {
   BidiHandler,
   CallOptions,
   Channel,
-  ExpectedCluster,
+  ExpectedClusterIdLookup,
   Listener,
   MessageStream,
   Method,
-  ProbeResult,
+  ConnectionProbeResult,
   Route,
   ServerStreamHandler,
   StreamEvents,
@@ -34,7 +34,7 @@ export class KillableTransport implements Transport {
     });
   }
 
-  dial(address: string, expected?: ExpectedCluster): Channel {
+  dial(address: string, expected?: ExpectedClusterIdLookup): Channel {
     const dialled = this.#transport.dial(address, expected);
     const channel = new KillableChannel(dialled, this.#lifetime, () =>
       this.#channels.delete(channel),
@@ -59,7 +59,7 @@ export class KillableTransport implements Transport {
     };
   }
 
-  probe(address: string, timeoutMs: number): Promise<ProbeResult> {
+  probe(address: string, timeoutMs: number): Promise<ConnectionProbeResult> {
     return this.#lifetime.unlessKilled(this.#transport.probe(address, timeoutMs));
   }
 }

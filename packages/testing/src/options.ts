@@ -43,7 +43,7 @@ export interface ClusterOptions {
   readonly startTimeoutMs?: number;
 }
 
-export interface CheckedOptions {
+export interface ValidatedTestClusterOptions {
   readonly brokers: number;
   readonly zones: number | undefined;
   readonly secure: boolean;
@@ -56,7 +56,7 @@ export interface CheckedOptions {
   readonly startTimeoutMs: number;
 }
 
-export const BROKERS_MAX = 9;
+export const TEST_CLUSTER_BROKERS_MAX = 9;
 const DAY_MS = 86_400_000;
 const LOGGER_METHODS = ['debug', 'info', 'warn', 'error', 'child'] as const;
 
@@ -74,7 +74,7 @@ const NAMES: Readonly<Record<keyof ClusterOptions, true>> = {
 };
 
 /** Validates the options and fills in the defaults. Throws a TypeError that says what is allowed. */
-export function checkedOptions(options: ClusterOptions): CheckedOptions {
+export function validateTestClusterOptions(options: ClusterOptions): ValidatedTestClusterOptions {
   if (!isPlainObject(options))
     throw invalidOptionError('the argument of startCluster', 'an object', options);
   for (const name of Object.keys(options)) {
@@ -92,13 +92,17 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
     logger,
     startTimeoutMs = 30_000,
   } = options;
-  if (zones !== undefined && !isIntegerInRange(zones, 2, BROKERS_MAX)) {
-    throw invalidOptionError('zones', `a whole number from 2 to ${BROKERS_MAX}`, zones);
+  if (zones !== undefined && !isIntegerInRange(zones, 2, TEST_CLUSTER_BROKERS_MAX)) {
+    throw invalidOptionError(
+      'zones',
+      `a whole number from 2 to ${TEST_CLUSTER_BROKERS_MAX}`,
+      zones,
+    );
   }
-  if (!isIntegerInRange(brokers, zones ?? 1, BROKERS_MAX)) {
+  if (!isIntegerInRange(brokers, zones ?? 1, TEST_CLUSTER_BROKERS_MAX)) {
     throw invalidOptionError(
       'brokers',
-      `a whole number from ${zones ?? 1} to ${BROKERS_MAX}`,
+      `a whole number from ${zones ?? 1} to ${TEST_CLUSTER_BROKERS_MAX}`,
       brokers,
     );
   }

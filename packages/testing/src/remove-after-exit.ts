@@ -9,7 +9,7 @@ import { resolve } from 'node:path';
  * Returns a function that cancels it, and resolves when the shell is gone. Without /bin/sh, nothing
  * happens.
  */
-export function removeAfterExit(directory: string): () => Promise<void> {
+export function removeDirectoryAfterExit(directory: string): () => Promise<void> {
   const script = 'read -r line; exec rm -rf -- "$1"';
   const shell = spawn('/bin/sh', ['-c', script, 'sh', resolve(directory)], {
     cwd: '/',

@@ -1,11 +1,11 @@
 import { assert } from '@relevo/base/assert';
 import type { TestBroker } from './broker.ts';
-import { addressOf } from './broker-configs.ts';
-import { NO_SECURITY, createSecurity } from './cluster-security.ts';
+import { testBrokerAddress } from './broker-configs.ts';
+import { NO_SECURITY, writeTestSecurityFiles } from './cluster-security.ts';
 import type { ClusterSecurity } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { freePorts } from './free-ports.ts';
-import { BROKERS_MAX, isIntegerInRange, invalidOptionError } from './options.ts';
+import { TEST_CLUSTER_BROKERS_MAX, isIntegerInRange, invalidOptionError } from './options.ts';
 import type { TestCluster } from './test-cluster.ts';
 
 /**
@@ -24,7 +24,7 @@ export type BrokerFactory = (
   onRemoved: (id: number) => void,
 ) => readonly TestBroker[];
 
-export class RunningCluster implements TestCluster {
+export class RunningTestCluster implements TestCluster {
   /** All brokers in the order of their ids, including decommissioned ones. */
   readonly #brokers: TestBroker[] = [];
   readonly #createBrokers: BrokerFactory;
@@ -40,11 +40,11 @@ export class RunningCluster implements TestCluster {
   }
 
   get bootstrap(): readonly string[] {
-    return this.#data.ports.map(addressOf);
+    return this.#data.ports.map(testBrokerAddress);
   }
 
   get kafkaBootstrap(): readonly string[] {
-    return this.#data.kafkaPorts.map(addressOf);
+    return this.#data.kafkaPorts.map(testBrokerAddress);
   }
 
   get httpUrl(): string {
@@ -60,7 +60,7 @@ export class RunningCluster implements TestCluster {
   get mqttUrls(): readonly string[] {
     const scheme = this.caFile === undefined ? 'mqtt' : 'mqtts';
     return this.#hasMqtt
-      ? this.#data.mqttPorts.map((port) => `${scheme}://${addressOf(port)}`)
+      ? this.#data.mqttPorts.map((port) => `${scheme}://${testBrokerAddress(port)}`)
       : [];
   }
 
@@ -82,7 +82,7 @@ export class RunningCluster implements TestCluster {
 
   /** Creates certificates and secrets. Called before the first `start`. */
   async secure(): Promise<void> {
-    this.#security = await createSecurity(this.#data.path);
+    this.#security = await writeTestSecurityFiles(this.#data.path);
   }
 
   /** Starts the brokers that have ports but do not exist yet. Resolves when they serve clients. */
@@ -112,9 +112,9 @@ export class RunningCluster implements TestCluster {
     ]);
     this.#checkRunning();
     const { ports, kafkaPorts, httpPorts, mqttPorts } = this.#data;
-    if (ports.length === BROKERS_MAX) {
+    if (ports.length === TEST_CLUSTER_BROKERS_MAX) {
       throw new RangeError(
-        `a cluster has at most ${BROKERS_MAX} brokers, including decommissioned ones`,
+        `a cluster has at most ${TEST_CLUSTER_BROKERS_MAX} brokers, including decommissioned ones`,
       );
     }
     this.#data = this.#data.with({

@@ -2,14 +2,14 @@ import { StoreError } from '@relevo/base/object-store';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createLogger } from '@relevo/runtime/logger';
-import { openStore, probeStore } from '@relevo/server/machine-setup';
+import { openArchiveObjectStore, probeObjectStore } from '@relevo/server/machine-setup';
 import { TestBroker } from './broker.ts';
 import { brokerConfigs } from './broker-configs.ts';
 import { openDataDirectory } from './data-directory.ts';
 import { freePorts } from './free-ports.ts';
-import { checkedOptions } from './options.ts';
-import type { CheckedOptions, ClusterOptions } from './options.ts';
-import { RunningCluster } from './running-cluster.ts';
+import { validateTestClusterOptions } from './options.ts';
+import type { ValidatedTestClusterOptions, ClusterOptions } from './options.ts';
+import { RunningTestCluster } from './running-cluster.ts';
 import type { BrokerFactory } from './running-cluster.ts';
 import type { TestCluster } from './test-cluster.ts';
 
@@ -24,7 +24,7 @@ const PROBE_TIMEOUT_MS = 5000;
  * reason.
  */
 export async function startCluster(options: ClusterOptions = {}): Promise<TestCluster> {
-  const checked = checkedOptions(options);
+  const checked = validateTestClusterOptions(options);
   const { brokers, directory } = checked;
   for (let attempt = 1; ; attempt++) {
     const free = await freePorts(4 * brokers);
@@ -37,7 +37,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
     // Validate the settings before anything is written, so that a wrong one leaves no files.
     brokerConfigs({ clusterId: 'unknown', path: '.', ...ports, founders: brokers }, checked);
     const data = openDataDirectory({ path: directory, ...ports, mustMove: attempt > 1 });
-    const cluster = new RunningCluster(data, brokerMaker(checked), checked.mqtt);
+    const cluster = new RunningTestCluster(data, brokerMaker(checked), checked.mqtt);
     try {
       if (checked.secure) await cluster.secure();
       await checkStore(brokerConfigs(data, checked));
@@ -53,14 +53,14 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
 /** Throws if the object store refuses access, which brokers would only log. An unreachable store is tolerated. */
 async function checkStore([config]: readonly NodeConfig[]): Promise<void> {
   if (!config?.['archive.store']) return;
-  const store = openStore(config, AbortSignal.timeout(PROBE_TIMEOUT_MS));
+  const store = openArchiveObjectStore(config, AbortSignal.timeout(PROBE_TIMEOUT_MS));
   if (store === undefined) return;
-  await probeStore(store, config).catch((error: unknown) => {
+  await probeObjectStore(store, config).catch((error: unknown) => {
     if (!(error instanceof StoreError) || error.code !== 'UNAVAILABLE') throw error;
   });
 }
 
-function brokerMaker(options: CheckedOptions): BrokerFactory {
+function brokerMaker(options: ValidatedTestClusterOptions): BrokerFactory {
   const { flush, startTimeoutMs, logLevel } = options;
   const logger =
     options.logger ??

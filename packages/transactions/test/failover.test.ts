@@ -1,6 +1,6 @@
 /** Brokers and clients die at each step of a transaction. */
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
-import { MarkerWriter } from '#compiled/coordinator/marker-writer';
+import { TransactionMarkerWriter } from '#compiled/coordinator/marker-writer';
 import { describe, expect, test } from 'vitest';
 import { outcomeOf } from '../../server/test/gateway/plain-world.ts';
 import { TransactionWorld } from './transaction-world.ts';
@@ -104,7 +104,7 @@ test('a late copy of a version 1 marker does not end the next transaction', () =
   TransactionWorld.run({}, async (it) => {
     const producer = await it.init();
     const { partitions } = it.broker(1);
-    const writer = new MarkerWriter({
+    const writer = new TransactionMarkerWriter({
       partitions,
       groups: { writeMarker: () => Promise.resolve() },
     });

@@ -40,7 +40,7 @@ import {
   listTransactionsRequest as listRequest,
 } from '@relevo/rpc/gen/client/transactions';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
+import { addressOf, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
 import { describe, expect, test } from 'vitest';
 import { CALL, ID, TransactionWorld } from './transaction-world.ts';
 
@@ -56,7 +56,7 @@ async function connect(
 ) {
   const link = await KafkaLink.open({
     ports: it.ports,
-    address: `${hostOf(broker)}:9092`,
+    address: `${simulatedBrokerHost(broker)}:9092`,
     clientId: 'test',
     requestTimeoutMs: 10_000,
     // Producers send AddPartitionsToTxn up to version 3.

@@ -23,7 +23,11 @@ import { TransactionAdminService, TransactionsService } from '@relevo/rpc/gen/cl
 import type { TransactionDescription } from '@relevo/rpc/gen/client/transactions';
 import type { BrokerParts } from '@relevo/server/node-types';
 import type { Caller } from '@relevo/services/core/caller';
-import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
+import {
+  SimulatedCluster,
+  addressOf,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
 
@@ -57,7 +61,7 @@ export class TransactionWorld {
       settings: (id) => ({
         'transaction.state.log.num.partitions': '1',
         'offsets.topic.num.partitions': '1',
-        'listener.kafka': `${hostOf(id)}:9092`,
+        'listener.kafka': `${simulatedBrokerHost(id)}:9092`,
         ...settings,
       }),
       startOptions: (id) => ({

@@ -9,19 +9,19 @@ import { close, fdatasync, openSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js';
-import { watchConnections, widenStreamWindows } from '@relevo/runtime/grpc-internals';
-import { SERVER_OPTIONS, WINDOW_BYTES } from '@relevo/runtime/grpc-options';
+import { watchGrpcServerConnections, widenStreamWindows } from '@relevo/runtime/grpc-internals';
+import { GRPC_SERVER_OPTIONS, HTTP2_WINDOW_BYTES } from '@relevo/runtime/grpc-options';
 import { PATHS, raw } from '../baseline-wire.ts';
 import { replicate } from './bare-stream.ts';
 
-const server = new Server(SERVER_OPTIONS);
-widenStreamWindows(server, WINDOW_BYTES);
+const server = new Server(GRPC_SERVER_OPTIONS);
+widenStreamWindows(server, HTTP2_WINDOW_BYTES);
 server.addService({ serve: { path: PATHS.replicate, ...raw } }, { serve });
 server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, port) => {
   if (error !== null) throw error;
-  watchConnections(
+  watchGrpcServerConnections(
     server,
-    (session) => session.setLocalWindowSize(WINDOW_BYTES),
+    (session) => session.setLocalWindowSize(HTTP2_WINDOW_BYTES),
     (socket) => socket.setNoDelay(),
   );
   console.log(JSON.stringify({ pid: process.pid, port }));

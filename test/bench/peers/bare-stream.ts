@@ -1,5 +1,5 @@
 import { Client, Metadata, credentials, type ClientDuplexStream } from '@grpc/grpc-js';
-import { withoutRetryBuffer } from '@relevo/runtime/grpc-internals';
+import { withoutGrpcRetryBuffer } from '@relevo/runtime/grpc-internals';
 import { CHANNEL_OPTIONS } from '@relevo/runtime/grpc-options';
 import { PATHS, raw } from '../baseline-wire.ts';
 
@@ -12,7 +12,7 @@ export function replicate(
   followers: readonly number[],
 ): ClientDuplexStream<Buffer, Buffer> {
   const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
-  withoutRetryBuffer(client.getChannel());
+  withoutGrpcRetryBuffer(client.getChannel());
   const metadata = new Metadata();
   metadata.set('followers', JSON.stringify(followers));
   return client

@@ -18,7 +18,7 @@ import type { CompressionType } from '@relevo/record/compression';
 import { ProduceService, produceRequest } from '@relevo/rpc/gen/client/produce';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster, type BrokerProcess } from '../../lib/cluster.ts';
 import { until } from '../../lib/wait.ts';
@@ -27,7 +27,7 @@ const TOPIC = 'orders';
 let cluster: TestCluster;
 let relevo: Relevo;
 let written = 0;
-const ports = createPorts({ logger: { level: 'silent' } });
+const ports = createIoPorts({ logger: { level: 'silent' } });
 
 beforeAll(async () => {
   cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });

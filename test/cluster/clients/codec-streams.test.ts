@@ -6,7 +6,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { openRecordCursor } from '@relevo/record/records';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -140,7 +140,7 @@ test('a batch that is decoded in several parts gives each record once', async ()
   const batch = builder.build({ compressed: { type: 'zstd', records } }, crc32c);
   expect(await produceRaw(kafka, { topic: 'huge' }, batch)).toBe('NONE');
   const found: number[] = [];
-  const { transport } = createPorts({ logger: { level: 'silent' } });
+  const { transport } = createIoPorts({ logger: { level: 'silent' } });
   await consumeRaw(transport, { address: cluster.bootstrap[0] ?? '', topic: 'huge' }, ({ value }) =>
     found.push(value?.at(-1) ?? -1),
   );

@@ -1,5 +1,5 @@
 /** Groups on real brokers, through the service `Groups`. */
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
@@ -34,7 +34,7 @@ const shared = (...of: readonly GroupMember[]): Promise<unknown> =>
 beforeAll(async () => {
   cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
   relevo = await Relevo.connect({ brokers: cluster.bootstrap, logger: console });
-  connections = new GroupConnections(createPorts().transport, cluster.bootstrap);
+  connections = new GroupConnections(createIoPorts().transport, cluster.bootstrap);
   await relevo.admin.createTopic({ topic: 'orders', partitions: ALL.length });
 });
 

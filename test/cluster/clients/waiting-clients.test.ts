@@ -9,14 +9,14 @@ import { resolveConfig } from '@relevo/node/config/node-config';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { codecs } from '@relevo/runtime/compression';
 import { createNetwork } from '@relevo/runtime/network';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
 import { createNode } from '@relevo/server/node';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { secureFiles } from '../../lib/secure-files.ts';
 import { freePorts } from '../../lib/ports.ts';
 
-const ports = createPorts({ logger: { level: 'silent' } });
+const ports = createIoPorts({ logger: { level: 'silent' } });
 const { settings, tls } = await secureFiles();
 const files = {
   certificate: settings['ssl.certificate.location'],

@@ -1,6 +1,6 @@
 /** Cassandra out, with a real node. */
 import { checkPipeline } from '@relevo/connect';
-import { UNAVAILABLE } from '@relevo/connect/changes';
+import { DEBEZIUM_UNAVAILABLE_VALUE } from '@relevo/connect/changes';
 import { afterAll, beforeAll, test as anyTest, expect, onTestFinished } from 'vitest';
 import { WAIT, followGuide } from '../../guides/reader.ts';
 import { CASSANDRA, startCassandra } from '../../lib/servers/cassandra.ts';
@@ -137,7 +137,7 @@ test('the last record of a key wins, over older rows too; names and keys stay da
     record(1, { 'n) VALUES': 1 }),
     record(4, null),
     record(4, { [odd]: 'kept' }),
-    record(4, { op: 'u', after: { [odd]: UNAVAILABLE, n: 4 }, source: {} }),
+    record(4, { op: 'u', after: { [odd]: DEBEZIUM_UNAVAILABLE_VALUE, n: 4 }, source: {} }),
   ]);
   await stage.start({ ...sink('orders'), onError: { deadLetterTopic: 'refused' } });
   await until(

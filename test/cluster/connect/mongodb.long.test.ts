@@ -1,5 +1,5 @@
 /** MongoDB in and out, with a real replica set. */
-import { UNAVAILABLE } from '@relevo/connect/changes';
+import { DEBEZIUM_UNAVAILABLE_VALUE } from '@relevo/connect/changes';
 import { afterAll, beforeAll, test as anyTest, expect, onTestFinished } from 'vitest';
 import { MONGOD, mongodb, startMongodb } from '../../lib/servers/mongodb.ts';
 import { until } from '../../lib/wait.ts';
@@ -207,7 +207,7 @@ test('plain JSON and envelopes are upserted, and operators stay data', async () 
       '{"n":9007199254740993,"d":0.12345678901234567891,"f":1.50,"$inc":{"$oid":"$n"},"a.b":1}',
     ],
     ['{"id":1}', envelope('c', { big: 'kept', n: 1 })],
-    ['{"id":1}', envelope('u', { big: UNAVAILABLE, n: 2 })],
+    ['{"id":1}', envelope('u', { big: DEBEZIUM_UNAVAILABLE_VALUE, n: 2 })],
     ['{"id":2}', '{}'],
     ['{"id":2}', envelope('d', null)],
     [Buffer.of(255), null],

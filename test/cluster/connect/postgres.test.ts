@@ -1,5 +1,5 @@
 import { checkPipeline } from '@relevo/connect';
-import { UNAVAILABLE } from '@relevo/connect/changes';
+import { DEBEZIUM_UNAVAILABLE_VALUE } from '@relevo/connect/changes';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { until } from '../../lib/wait.ts';
@@ -109,7 +109,7 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
       );
       expect((await read.upTo(3)).ops()).toEqual(['u1', 'd1', '-1', 'c2', 'u2', 'c3']);
       expect(read.records.flatMap(({ value }) => value?.after?.note ?? [])).toEqual([
-        UNAVAILABLE,
+        DEBEZIUM_UNAVAILABLE_VALUE,
         note,
         note,
       ]);

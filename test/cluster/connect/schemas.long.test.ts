@@ -1,8 +1,8 @@
 /** Sources that encode, and sinks that decode. */
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { encodeFrameHeader } from '@relevo/schema/framing';
-import { encoderOf } from '@relevo/schema/json-records';
+import { encodeSchemaIdPrefix } from '@relevo/schema/framing';
+import { schemaEncoderFor } from '@relevo/schema/json-records';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { postgresStage } from './postgres-stage.ts';
@@ -67,7 +67,7 @@ describe.skipIf(postgresPrograms() === undefined)('connectors with schemas', () 
     await files.stop();
     expect(stage.lines.filter((line) => line.startsWith('will try again'))).toHaveLength(2);
 
-    const unknown = Buffer.from(encodeFrameHeader(99, []));
+    const unknown = Buffer.from(encodeSchemaIdPrefix(99, []));
     await stage.write('orders', [{ value: unknown }]);
     await sql('CREATE TABLE orders (id bigint PRIMARY KEY, total numeric)');
     await stage.start({ ...sink('orders'), decode: 'value', onError });
@@ -86,7 +86,7 @@ describe.skipIf(postgresPrograms() === undefined)('connectors with schemas', () 
     });
     const [key, value] = await Promise.all(
       (['key', 'value'] as const).map((part) =>
-        encoderOf((query) => schemas.get(query), 'people', part, ''),
+        schemaEncoderFor((query) => schemas.get(query), 'people', part, ''),
       ),
     );
     await sql(

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { checkPipeline } from '@relevo/connect';
-import { UNAVAILABLE } from '@relevo/connect/changes';
+import { DEBEZIUM_UNAVAILABLE_VALUE } from '@relevo/connect/changes';
 import { expect } from 'vitest';
 
 interface Target {
@@ -133,7 +133,10 @@ export function uniqueIndexTests(test, stage, target: Target) {
     await stage.write('again', [put(1, { email: 'a', note: 'old' }), put(4, { email: 'b' })]);
     await reaches(worker, read, ['a', 'b']);
     await worker.stop();
-    await stage.write('again', [put(1, { email: UNAVAILABLE, note: 'new' }), ...deletion(0)]);
+    await stage.write('again', [
+      put(1, { email: DEBEZIUM_UNAVAILABLE_VALUE, note: 'new' }),
+      ...deletion(0),
+    ]);
     const next = await stage.start(target.sink('again'));
     await reaches(next, async () => (await target.rows('again')).find(({ id }) => id === 1), {
       id: 1,
@@ -151,7 +154,7 @@ export function uniqueIndexTests(test, stage, target: Target) {
       const shifted = emails.map((_, id) => emails[(id + shift) % 60]);
       await stage.write(
         'cycle',
-        shifted.map((email, id) => put(id, { email, note: UNAVAILABLE })),
+        shifted.map((email, id) => put(id, { email, note: DEBEZIUM_UNAVAILABLE_VALUE })),
       );
       await reaches(worker, read, shifted);
     }

@@ -10,7 +10,7 @@ import { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, expect, test, type TestContext } from 'vitest';
 import { ClassicConsumer } from '../../../packages/coordination/test/classic-consumer.ts';
 import { Coordinator, START_MS } from '../../../packages/coordination/test/coordinator.ts';
@@ -77,7 +77,7 @@ test('a compacted log, and its indexes', async (context) => {
       cleanShutdown: false,
       nowMs: START_MS,
     },
-    { ...createPorts({ logger: { level: 'error' } }), crc32c },
+    { ...createIoPorts({ logger: { level: 'error' } }), crc32c },
   );
   const builder = new BatchBuilder();
   for (let sequence = 0; sequence < 200; sequence++) {
@@ -123,7 +123,7 @@ test('the log of a broker', async (context) => {
     },
   });
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
-  const connections = new GroupConnections(createPorts().transport, cluster.bootstrap);
+  const connections = new GroupConnections(createIoPorts().transport, cluster.bootstrap);
   try {
     await relevo.admin.createTopic({ topic: 'orders', partitions: 1, replicationFactor: 1 });
     const member = new GroupMember(connections, {

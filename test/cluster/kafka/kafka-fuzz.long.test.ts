@@ -1,7 +1,7 @@
 /** Nonsense on the Kafka listener harms nobody but its sender. `npm run suite -- stress --only fuzz-kafka` sends more. */
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { expect, test } from 'vitest';
 import { TestCluster } from '../../lib/cluster.ts';
 import { firstSeed } from '../../lib/history-seeds.ts';
@@ -17,7 +17,7 @@ test('a broker survives 25,000 strange requests, and others notice nothing', asy
     nodeArguments: () => ['--require', COLLECT],
   });
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
-  const ports = createPorts({ logger: { level: 'silent' } });
+  const ports = createIoPorts({ logger: { level: 'silent' } });
   const figures = await fuzzKafka(cluster, relevo, {
     requests: REQUESTS,
     seed: String(firstSeed()),

@@ -12,7 +12,7 @@ import { joinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-request'
 import type { JoinGroupResponse } from '@relevo/kafka-protocol/gen/join-group-response';
 import { syncGroupRequest } from '@relevo/kafka-protocol/gen/sync-group-request';
 import { JOIN_GROUP } from '@relevo/kafka-server/apis/11-join-group';
-import { HEARTBEAT } from '@relevo/kafka-server/apis/12-heartbeat';
+import { CLASSIC_GROUP_HEARTBEAT_API } from '@relevo/kafka-server/apis/12-heartbeat';
 import { SYNC_GROUP } from '@relevo/kafka-server/apis/14-sync-group';
 import { CONSUMER_GROUP_HEARTBEAT } from '@relevo/kafka-server/apis/68-consumer-group-heartbeat';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -92,7 +92,10 @@ class ClassicMember {
   async goOn(): Promise<void> {
     const claim = { groupId: GROUP, memberId: this.#memberId, generationId: this.#generation };
     if (this.#generation >= 0) {
-      const { errorCode } = await this.#coordinator.call(HEARTBEAT, heartbeatRequest(claim));
+      const { errorCode } = await this.#coordinator.call(
+        CLASSIC_GROUP_HEARTBEAT_API,
+        heartbeatRequest(claim),
+      );
       if (errorCode === 0) return;
       expect(errorCode).toBe(ERRORS.REBALANCE_IN_PROGRESS.number);
     }

@@ -41,7 +41,7 @@ import {
   topicProduceData,
 } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { sizeInBytesAt } from '@relevo/record/batch-header';
+import { batchSizeAt } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { startCluster } from '@relevo/testing';
@@ -105,7 +105,7 @@ const batchOf = (
 
 const valuesIn = (bytes: Uint8Array): string[] => {
   const values: string[] = [];
-  for (let at = 0; at < bytes.length; at += sizeInBytesAt(bytes, at)) {
+  for (let at = 0; at < bytes.length; at += batchSizeAt(bytes, at)) {
     values.push(
       ...decodeRecords(bytes, at).map(({ value }) => Buffer.from(value ?? []).toString()),
     );

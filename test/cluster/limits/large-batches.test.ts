@@ -4,7 +4,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import { FetchService, fetchPartition, fetchRequest } from '@relevo/rpc/gen/client/fetch';
 import type { FetchResponse } from '@relevo/rpc/gen/client/fetch';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { startCluster } from '@relevo/testing';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -35,7 +35,7 @@ test('reach the SDK, and a caller that cannot receive them gets an error', async
   expect((await records.next()).value?.value?.equals(value)).toBe(true);
 
   const { topicId } = await relevo.admin.describeTopic(topic);
-  const channel = createPorts({ logger: { level: 'silent' } }).transport.dial(address);
+  const channel = createIoPorts({ logger: { level: 'silent' } }).transport.dial(address);
   const partitions = [fetchPartition({ topicId, leaderEpoch: -1 })];
   const response = await new Promise<FetchResponse>((onMessage, onEnd) => {
     channel.open(FetchService.stream, { onMessage, onEnd }).send(fetchRequest({ partitions }));

@@ -24,7 +24,7 @@ import { decodeRecords } from '@relevo/record/records';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import type { BrokerProcess } from '../../lib/cluster.ts';
@@ -37,7 +37,7 @@ const LARGEST = randomBytes(BATCH_BYTES_MAX - 74);
 const TOO_LARGE = Buffer.concat([LARGEST, Buffer.of(0)]);
 const FIRST_SEGMENT = '00000000000000000000.log';
 
-const ports = createPorts({ logger: { level: 'silent' } });
+const ports = createIoPorts({ logger: { level: 'silent' } });
 let cluster: TestCluster;
 let relevo: Relevo;
 let producer: Producer;

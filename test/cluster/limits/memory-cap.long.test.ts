@@ -11,7 +11,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { CompressionType } from '@relevo/record/compression';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ROOT } from '../../lib/paths.ts';
 import { atExit } from '../../lib/at-exit.ts';
@@ -153,7 +153,7 @@ describe.skipIf(!existsSync('/proc/self/status'))('within 1 GiB', { timeout: 240
   );
 
   test('a plain consumer reads 1 GiB of records from 16 small batches at once', async () => {
-    const { transport } = createPorts({ logger: { level: 'silent' } });
+    const { transport } = createIoPorts({ logger: { level: 'silent' } });
     let mib = 0;
     await consumeRaw(
       transport,

@@ -1,5 +1,5 @@
 /** `npm run suite -- stress --slow-readers` does this at full size, and measures the resident memory. */
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { consumeAll, create, fetchAll, fill } from '../../faults/stress/slow-readers.ts';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
@@ -54,7 +54,7 @@ test('reads wait when the budget is used up, and stalled readers make way for fa
   );
   expect(await metric('bytes')).toBeLessThan(BUDGET);
   await fetchAll(wanted, shape);
-  await consumeAll(wanted.address, { ...createPorts({ logger: { level: 'silent' } }), shape });
+  await consumeAll(wanted.address, { ...createIoPorts({ logger: { level: 'silent' } }), shape });
   expect(await metric('reclaims_total', 'responses')).toBeGreaterThan(0);
   for (const reader of readers) reader.destroy();
   await untilFree();

@@ -1,7 +1,7 @@
 /** Clients that send damaged packets, too many, or none, against a real broker. */
 import { decodePacket } from '@relevo/mqtt/door/decode';
 import { PacketFramer } from '@relevo/mqtt/door/framer';
-import { Refusal } from '@relevo/mqtt/door/reasons';
+import { MqttRefusalError } from '@relevo/mqtt/door/reasons';
 import { Prng } from '@relevo/simulation/world/prng';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
@@ -68,7 +68,7 @@ function isFinal(packet: Buffer, version: number): boolean {
       ['disconnect', 'pingreq'].includes(decodePacket(packet, version === 5 ? '5' : '3.1.1').kind)
     );
   } catch (error) {
-    if (error instanceof Refusal) return true;
+    if (error instanceof MqttRefusalError) return true;
     throw error;
   }
 }

@@ -4,7 +4,7 @@ import { execFile, spawn } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { relevo as run } from '../../../packages/cli/test/host.ts';
 import { TestCluster } from '../../lib/cluster.ts';
@@ -90,7 +90,7 @@ test('relevo config changes the log level and the limits of a running broker', a
   const session = connectHttp2(`http://${address}`);
   await until('the new limit', () => session.remoteSettings.maxConcurrentStreams === 10);
   session.destroy();
-  const channel = createPorts({ logger: { level: 'silent' } }).transport.dial(address);
+  const channel = createIoPorts({ logger: { level: 'silent' } }).transport.dial(address);
   const calls = await Promise.allSettled(
     Array.from({ length: 100 }, () =>
       channel.call(AdminService.describeCluster, {}, { deadlineMs: 10_000 }),

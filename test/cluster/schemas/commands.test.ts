@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { encodeFrameHeader } from '@relevo/schema/framing';
+import { encodeSchemaIdPrefix } from '@relevo/schema/framing';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { relevo } from '../../../packages/cli/test/host.ts';
@@ -88,10 +88,10 @@ test('keys, ids in headers and jobs are decoded, and a broken record is named', 
     {
       topic: 'mixed',
       value: Buffer.of(4),
-      headers: { __value_schema_id: encodeFrameHeader(guid, []) },
+      headers: { __value_schema_id: encodeSchemaIdPrefix(guid, []) },
     },
     { topic: 'mixed', value: 'plain' },
-    { topic: 'mixed', value: encodeFrameHeader(999_999, []) },
+    { topic: 'mixed', value: encodeSchemaIdPrefix(999_999, []) },
   ]);
   const options = '--decode --decode-keys --format %o:%k:%v:%h; -n 3';
   expect(await ok(`consume mixed ${options}`)).toBe('0:"12":1:;1::2:;2::plain:;');

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Relevo } from '@relevo/client';
-import { readRegistry } from '@relevo/schema/remote-registry';
+import { readRemoteSchemaRegistry } from '@relevo/schema/remote-registry';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { relevo } from '../../../packages/cli/test/host.ts';
@@ -125,7 +125,7 @@ test('what only other registries have is named', async () => {
     },
   };
   const read = () =>
-    readRegistry(
+    readRemoteSchemaRegistry(
       async (path) => answers[path.split('?')[0]],
       () => true,
     );

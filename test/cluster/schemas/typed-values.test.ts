@@ -2,7 +2,7 @@
 import { Relevo, defineTopic } from '@relevo/client';
 import { avro } from '@relevo/client/avro';
 import { protobuf } from '@relevo/client/protobuf';
-import { encoderOf } from '@relevo/schema/json-records';
+import { schemaEncoderFor } from '@relevo/schema/json-records';
 import { streams } from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
@@ -140,7 +140,7 @@ test.each([
   await producer.transaction((tx) => void tx.send({ topic, key: other, value: null }));
   await api.ok(`POST /v1/topics/${name}/records?encode`, { records: [{ key: text, value: 1 }] });
   // The command line and connectors encode in this way.
-  const encode = await encoderOf((query) => admin.schemas.get(query), name, 'key', '');
+  const encode = await schemaEncoderFor((query) => admin.schemas.get(query), name, 'key', '');
   await producer.send([
     { topic: name, key: encode(text), value: null },
     { topic: `${name}-in`, value: '1' },

@@ -9,7 +9,7 @@ import { ApiVersionsApi, MetadataApi, SaslHandshakeApi } from '@relevo/kafka-pro
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { LoginService } from '@relevo/rpc/gen/client/security';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { Prng } from '@relevo/simulation/prng';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { KafkaRequests } from '../../faults/stress/kafka-requests.ts';
@@ -60,7 +60,7 @@ beforeAll(async () => {
   const made = await createSecrets(admin);
   await admin.admin.security.setPassword({ user: 'guest', password: 'pw' });
   ({ topicId } = made);
-  values = valuesFor(topicId, made.token, createPorts());
+  values = valuesFor(topicId, made.token, createIoPorts());
   announced = (
     await (
       await KafkaConnection.open(kafkaAddresses[0])

@@ -4,7 +4,7 @@
  */
 import { randomInt } from 'node:crypto';
 import type { Relevo } from '@relevo/client';
-import { groupPartition } from '@relevo/domain/groups-topic';
+import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import type { BrokerProcess } from '../../lib/cluster.ts';
 import { DEADLINE_MS, pause, until } from '../../lib/wait.ts';
 import type { Context } from './figures.ts';
@@ -123,7 +123,9 @@ export async function drain(
 export async function leaderOf(relevo: Relevo, topic: string, key?: string): Promise<number> {
   const { partitions } = await relevo.admin.describeTopic(topic);
   const chosen =
-    key === undefined ? anyOf(partitions) : partitions[groupPartition(key, partitions.length)];
+    key === undefined
+      ? anyOf(partitions)
+      : partitions[coordinatorPartitionOfGroup(key, partitions.length)];
   return chosen?.leader ?? -1;
 }
 

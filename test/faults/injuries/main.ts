@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { Prng } from '@relevo/simulation/prng';
 import Table from 'cli-table3';
 import { CLI } from '../../lib/paths.ts';
@@ -67,7 +67,7 @@ interface Row {
 }
 
 const prng = new Prng(values.seed);
-const { transport } = createPorts({ logger: { level: 'silent' } });
+const { transport } = createIoPorts({ logger: { level: 'silent' } });
 const memory = mkdtempSync(join(tmpdir(), 'relevo-older-'));
 const healings: Healing[] = [];
 const rows: Row[] = [];

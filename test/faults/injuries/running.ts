@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import type { Relevo } from '@relevo/client';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { readDurableMark } from '@relevo/quorum/durable-mark';
 import type { Prng } from '@relevo/simulation/prng';
 import Table from 'cli-table3';
@@ -32,7 +32,7 @@ const PLACES = {
 type Place = keyof typeof PLACES;
 
 const ALL_PLACES = Object.keys(PLACES) as Place[];
-const ports = createPorts({ logger: { level: 'silent' } });
+const ports = createIoPorts({ logger: { level: 'silent' } });
 
 export interface Healing extends Injury {
   readonly broker: number;

@@ -9,7 +9,7 @@ import type {
   Codec,
   MessageStream,
   Method,
-  MethodKind,
+  RpcMethodKind,
   Transport,
 } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
@@ -136,7 +136,7 @@ function targetsOf(root: protobuf.Root): Target[] {
   return services.flatMap((service) =>
     service.methodsArray.map((method): Target => {
       const path = `/${service.fullName.slice(1)}/${method.name}`;
-      const kind: MethodKind =
+      const kind: RpcMethodKind =
         method.requestStream === true
           ? 'bidi'
           : method.responseStream === true
@@ -188,7 +188,7 @@ function send(
 }
 
 /** The caller has already checked the kind. */
-const as = <Kind extends MethodKind>(
+const as = <Kind extends RpcMethodKind>(
   method: Method<Uint8Array, Uint8Array>,
 ): Method<Uint8Array, Uint8Array, Kind> => method as Method<Uint8Array, Uint8Array, Kind>;
 

@@ -11,7 +11,7 @@
  */
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { printFigures, type Figures, type Bars } from '../../lib/figures.ts';
 import { chosen, writeJson } from '../../lib/command.ts';
 import { TestCluster } from '../../lib/cluster.ts';
@@ -72,7 +72,7 @@ const BARS: Bars = {
 const isJudged = (figure: string): boolean => !(values.quick && figure.includes('Ms'));
 
 const quickly = (full: string, quick: number): number => (values.quick ? quick : Number(full));
-const ports = createPorts({ logger: { level: 'silent' } });
+const ports = createIoPorts({ logger: { level: 'silent' } });
 const { transport } = ports;
 
 if (values['slow-readers']) {

@@ -122,7 +122,7 @@ const calleeOf = (call: CallExpression): string =>
   /\w*$/.exec(call.expression.getText())?.[0] ?? '';
 
 function printsJson(call: CallExpression): boolean {
-  if (['result', 'verbatimResult', 'jsonWithRaw'].includes(calleeOf(call))) return true;
+  if (['result', 'verbatimResult', 'stringifyWithRawJson'].includes(calleeOf(call))) return true;
   if (call.expression.getText() !== 'JSON.stringify') return false;
   // With indentation, it is for a file.
   return call.arguments.length === 1;

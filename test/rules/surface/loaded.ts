@@ -11,7 +11,7 @@ import {
 } from '@relevo/controller/settings/group-config';
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import { ROUTES } from '@relevo/http-api/api';
-import { schemaOf } from '@relevo/http-api/openapi';
+import { jsonSchemaOfZodType } from '@relevo/http-api/openapi';
 import { CONFIG_KEYS, resolveConfig } from '@relevo/node/config/node-config';
 import { startHttpServer } from '@relevo/runtime/http-server';
 import { PromMetrics } from '@relevo/runtime/metrics';
@@ -164,8 +164,8 @@ export async function routeEntries(): Promise<string[]> {
     const route = `route ${method} ${path}`;
     entries.push(
       route,
-      ...fieldsOf(`${route} takes `, schemaOf(input)),
-      ...fieldsOf(`${route} gives `, schemaOf(output)),
+      ...fieldsOf(`${route} takes `, jsonSchemaOfZodType(input)),
+      ...fieldsOf(`${route} gives `, jsonSchemaOfZodType(output)),
     );
   }
   return entries;

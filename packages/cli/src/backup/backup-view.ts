@@ -9,7 +9,7 @@ import type {
   RestorePoint,
 } from '@relevo/client';
 import { formatTable } from '../output.ts';
-import { rulesTable } from '../security/rules-table.ts';
+import { aclRulesTable } from '../security/rules-table.ts';
 import type { Style } from '../style.ts';
 import { isoTime } from '../time.ts';
 import { bytesText, durationText, plural } from '../units.ts';
@@ -63,7 +63,7 @@ export function backupSizesText(topics: readonly TopicArchive[]): string {
 }
 
 /** Returns the archive paragraph of `topic describe`. It is empty if the cluster has no object store. */
-export const archiveText = (topic: TopicArchive | undefined): string =>
+export const topicArchiveText = (topic: TopicArchive | undefined): string =>
   topic
     ? `\n\narchive: ${[backupSizesText([topic]), ...topicNotes(topic, Date.now())].join('; ')}`
     : '';
@@ -111,7 +111,7 @@ export function restorePointsText({ points, generation }: ListedPoints, style: S
   return formatTable(['point', 'time', 'cluster', 'topics', 'size', ''], rows, style);
 }
 
-export function restoreText(restored: RestoredCluster, style: Style): string {
+export function restoredClusterText(restored: RestoredCluster, style: Style): string {
   const { topics, users, roles, acls, warnings } = restored;
   const rows = topics.map((topic) => [
     topic.topic,
@@ -130,12 +130,15 @@ export function restoreText(restored: RestoredCluster, style: Style): string {
         roles.map(({ role, user }) => [role, user]),
         style,
       ),
-    acls.length === 0 ? 'rights: none' : rulesTable(acls, style),
+    acls.length === 0 ? 'rights: none' : aclRulesTable(acls, style),
     warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
   );
 }
 
-export function lossesText(losses: readonly RemoteOnlyRecords[], style: Style): string {
+export function remoteOnlyRecordLossesText(
+  losses: readonly RemoteOnlyRecords[],
+  style: Style,
+): string {
   const rows = losses.map(({ topic, partition, startOffset, endOffset }) => {
     if (endOffset < 0) return [topic, partition, `from ${startOffset}`, 'unknown'];
     const lost = endOffset > startOffset ? `${startOffset} to ${endOffset - 1}` : 'none yet';
@@ -148,7 +151,7 @@ export function lossesText(losses: readonly RemoteOnlyRecords[], style: Style): 
   );
 }
 
-export function foldersText(
+export function clusterFoldersText(
   folders: readonly ClusterFolder[],
   nowMs: number,
   style: Style,
@@ -184,7 +187,7 @@ export const folderReleaseText = (
   style: Style,
 ): string =>
   paragraphs(
-    foldersText([folder], nowMs, style),
+    clusterFoldersText([folder], nowMs, style),
     topics.length > 0 && `if that cluster runs again, it may lack records of: ${topics.join(', ')}`,
     warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
     `${executed ? 'released' : 'would release'} folder ${folder.generation}, with ${plural(folder.points, 'restore point')} and ${plural(folder.pins.length, 'pin')}`,

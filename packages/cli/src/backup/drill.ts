@@ -8,7 +8,7 @@ import { CommandError, EXIT } from '../exit-codes.ts';
 import { bytesText, plural } from '../units.ts';
 import type { ScratchBroker } from './scratch-broker.ts';
 
-export interface DrillReport {
+export interface RestoreDrillReport {
   readonly point: RestorePoint;
   /** How long the restore took, until all partitions could serve clients. */
   readonly restoreMs: number;
@@ -35,7 +35,7 @@ export async function runRestoreDrill(
   broker: ScratchBroker,
   id: string,
   show: (part: number, text: string) => void,
-): Promise<DrillReport> {
+): Promise<RestoreDrillReport> {
   const { admin, node, signal } = broker;
   const startMs = performance.now();
   const {

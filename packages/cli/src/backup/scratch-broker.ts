@@ -17,9 +17,9 @@ import { readArchiveSettings } from '@relevo/node/config/archive-settings';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { codecs } from '@relevo/runtime/compression';
-import { createPorts } from '@relevo/runtime/ports';
+import { createIoPorts } from '@relevo/runtime/ports';
 import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
-import { openStore, readSecrets } from '@relevo/server/machine-setup';
+import { openArchiveObjectStore, readSecrets } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
 import type { ProcessHost } from '../context.ts';
@@ -29,7 +29,7 @@ import type { Settings } from '../setting-options.ts';
 import { overlayStore } from './overlay-store.ts';
 
 /** The config file, environment and flags from which the object store's settings (`archive.*`) are read. */
-export interface StoreSources {
+export interface ObjectStoreSettingSources {
   readonly file: string | undefined;
   readonly environment: ProcessHost['env'];
   readonly flags: Settings;
@@ -62,7 +62,7 @@ const IDLE = {
 
 /** Runs `use` with an empty temporary broker that has read-only access to the backups in the object store. */
 export async function withScratchBroker<Result>(
-  sources: StoreSources,
+  sources: ObjectStoreSettingSources,
   stop: AbortSignal,
   use: (broker: ScratchBroker) => Promise<Result>,
 ): Promise<Result> {
@@ -130,7 +130,7 @@ export async function withScratchBroker<Result>(
 }
 
 function setUp(
-  { file, environment, flags }: StoreSources,
+  { file, environment, flags }: ObjectStoreSettingSources,
   { directory, address, signal }: { directory: string; address: string; signal: AbortSignal },
   onOutage: (error: Error) => void,
 ): [NodeConfig, NodeDeps] {
@@ -150,7 +150,7 @@ function setUp(
   makeSecretFile(own['cluster.secret.file']);
   try {
     const config = readArchiveSettings(file, { environment, flags: { ...flags, ...own } });
-    const real = openStore(config, signal);
+    const real = openArchiveObjectStore(config, signal);
     if (real === undefined)
       throw new Error(
         "archive.store is not set: use --config with a broker's file, or --set archive.store=STORE",
@@ -160,7 +160,7 @@ function setUp(
     return [
       config,
       {
-        ...createPorts({ logger: { level: 'silent' } }),
+        ...createIoPorts({ logger: { level: 'silent' } }),
         ...readSecrets(config, () => undefined),
         objectStore: overlayStore({ real, scratch }, onOutage),
         // Refuse raw sockets. Otherwise mirrors restored from the backup would connect to their

@@ -9,9 +9,14 @@ import type { CommandContext } from '../context.ts';
 import { CommandError, asError } from '../exit-codes.ts';
 import { LatencyHistogram, type LatencySummary } from './latencies.ts';
 import { RatePacer } from './pace.ts';
-import { ThroughputMeter, benchResultsOf, showLiveRates, type EndToEndResults } from './report.ts';
+import {
+  ThroughputMeter,
+  benchResultsOf,
+  showLiveRates,
+  type EndToEndBenchResults,
+} from './report.ts';
 
-export interface EndToEndLoad {
+export interface EndToEndBenchLoad {
   readonly topic: string;
   readonly ratePerS: number;
   /** The length of the measurement, not counting the warm-up. */
@@ -26,15 +31,15 @@ export interface EndToEndLoad {
   readonly lingerMs: number;
 }
 
-export const NUMBER_BYTES = 8;
+export const BENCH_RECORD_NUMBER_BYTES = 8;
 /** A record that has not arrived this long after the last send counts as lost. */
 const LAST_ARRIVAL_MS = 10_000;
 
 export async function benchEndToEnd(
   context: CommandContext,
   relevo: Relevo,
-  load: EndToEndLoad,
-): Promise<EndToEndResults> {
+  load: EndToEndBenchLoad,
+): Promise<EndToEndBenchResults> {
   const run = new EndToEndRun(relevo, load);
   const display = showLiveRates(context, run.meter);
   try {
@@ -52,7 +57,7 @@ export async function benchEndToEnd(
 class EndToEndRun {
   readonly meter = new ThroughputMeter();
   readonly #relevo: Relevo;
-  readonly #load: EndToEndLoad;
+  readonly #load: EndToEndBenchLoad;
   readonly #arrivals = new LatencyHistogram();
   readonly #acks = new LatencyHistogram();
   readonly #sentMs: number[] = [];
@@ -64,7 +69,7 @@ class EndToEndRun {
   #consuming: Promise<void> = Promise.resolve();
   #failure: Error | undefined;
 
-  constructor(relevo: Relevo, load: EndToEndLoad) {
+  constructor(relevo: Relevo, load: EndToEndBenchLoad) {
     this.#relevo = relevo;
     this.#load = load;
     this.#warmUpRecords =
@@ -89,7 +94,7 @@ class EndToEndRun {
       const nowMs = performance.now();
       this.#seen++;
       this.#onArrival?.();
-      if (value === null || value.length < NUMBER_BYTES) continue;
+      if (value === null || value.length < BENCH_RECORD_NUMBER_BYTES) continue;
       const number = Number(value.readBigUInt64BE());
       const sentMs = this.#sentMs[number];
       if (sentMs === undefined || number < this.#warmUpRecords) continue;
@@ -172,7 +177,7 @@ class EndToEndRun {
     await this.#consuming;
   }
 
-  results(): EndToEndResults {
+  results(): EndToEndBenchResults {
     const acks: LatencySummary = this.#acks.summary();
     return {
       ...benchResultsOf('end-to-end', this.#load.topic, this.meter, this.#arrivals),

@@ -7,7 +7,7 @@ import { RatePacer } from './pace.ts';
 import { payloadGenerator } from './payloads.ts';
 import { ThroughputMeter, benchResultsOf, showLiveRates, type BenchResults } from './report.ts';
 
-export interface ProduceLoad {
+export interface ProduceBenchLoad {
   readonly topic: string;
   readonly records: number;
   readonly recordBytes: number;
@@ -27,7 +27,7 @@ const TIMED_EVERY = 64;
 export async function benchProduce(
   context: CommandContext,
   relevo: Relevo,
-  load: ProduceLoad,
+  load: ProduceBenchLoad,
 ): Promise<BenchResults> {
   const latencies = new LatencyHistogram();
   const meter = new ThroughputMeter();

@@ -51,7 +51,7 @@ export interface BenchResults extends Partial<LatencySummary> {
   readonly mbPerS: number;
 }
 
-export interface EndToEndResults extends BenchResults {
+export interface EndToEndBenchResults extends BenchResults {
   readonly ackP50Ms: number;
   readonly ackP99Ms: number;
   readonly ackP999Ms: number;
@@ -82,7 +82,10 @@ export const printBenchResults = (context: CommandContext, figures: BenchResults
   context.out.result(figures, () => figuresTable(figures));
 
 /** Prints the end-to-end latencies: one row for arrivals, and one for acknowledgements. */
-export function printEndToEnd(context: CommandContext, figures: EndToEndResults): void {
+export function printEndToEndLatencies(
+  context: CommandContext,
+  figures: EndToEndBenchResults,
+): void {
   const ms = (value = 0): string => value.toFixed(2);
   const { p50Ms, p99Ms, p999Ms, maxMs, ackP50Ms, ackP99Ms, ackP999Ms, ackMaxMs } = figures;
   context.out.result(figures, () =>

@@ -12,19 +12,19 @@ import {
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
 import { timestampOption } from '../position.ts';
-import { trackAffectedQueues, withAffectedQueues } from '../security/affected-queues.ts';
+import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import {
   aclCommandLine,
   principalOf,
-  collectNames,
-  resourceText,
-  tasksOf,
+  collectRepeatedNameOption,
+  aclResourceText,
+  aclTasksOf,
   parseUserName,
   parsePrincipal,
-  withRuleOptions,
-  type RuleOptions,
+  withAclRuleOptions,
+  type AclRuleFlags,
 } from '../security/rule-options.ts';
-import { rulesTable } from '../security/rules-table.ts';
+import { aclRulesTable } from '../security/rules-table.ts';
 import { plural } from '../units.ts';
 
 const WHO = "a user, role:NAME, or '*' for everybody";
@@ -36,7 +36,7 @@ export function aclCommand(host: ProcessHost): Command {
     'Say who may do what, for example: relevo acl allow billing --consume orders --group billing',
   );
   const change = (name: string): Command =>
-    withRuleOptions(acl.command(name).argument('<who>', WHO));
+    withAclRuleOptions(acl.command(name).argument('<who>', WHO));
   change('allow')
     .description('allow tasks')
     .action(commandAction(host, adding('allow')));
@@ -52,12 +52,16 @@ export function aclCommand(host: ProcessHost): Command {
     .description('list the rules; for a user, also those of its roles and of everybody')
     .argument('[who]', WHO)
     .action(commandAction(host, list));
-  withRuleOptions(acl.command('why'))
+  withAclRuleOptions(acl.command('why'))
     .description(
       'show which rights a user lacks for tasks, and the commands that grant them; exit code 1 if it lacks one',
     )
     .argument('[user]', 'default: you')
-    .option('--token-role <name>', "a role in the user's token; may be repeated", collectNames)
+    .option(
+      '--token-role <name>',
+      "a role in the user's token; may be repeated",
+      collectRepeatedNameOption,
+    )
     .action(commandAction(host, why));
   acl
     .command('suggest')
@@ -78,15 +82,15 @@ function noteMode({ out }: CommandContext, mode: string): void {
 
 const adding =
   (verb: 'allow' | 'deny') =>
-  async (context: CommandContext, who: string, options: RuleOptions): Promise<void> => {
-    const grant = { ...parsePrincipal(who), ...tasksOf(options) };
+  async (context: CommandContext, who: string, options: AclRuleFlags): Promise<void> => {
+    const grant = { ...parsePrincipal(who), ...aclTasksOf(options) };
     const { security } = (await context.connect()).admin;
     const { mode } = await security.check({ rights: [] });
-    const affected = verb === 'deny' ? await trackAffectedQueues(security) : undefined;
+    const affected = verb === 'deny' ? await trackDeadLetterAclChanges(security) : undefined;
     const rules = await security[verb](grant);
     const queues = (await affected?.(rules)) ?? [];
     context.out.result({ rules, queues }, (shown) =>
-      withAffectedQueues(rulesTable(rules, context.out.style), shown.queues),
+      withDeadLetterAclLines(aclRulesTable(rules, context.out.style), shown.queues),
     );
     noteMode(context, mode);
   };
@@ -94,11 +98,11 @@ const adding =
 async function revoke(
   context: CommandContext,
   who: string,
-  options: RuleOptions & { readonly denial?: boolean },
+  options: AclRuleFlags & { readonly denial?: boolean },
 ): Promise<void> {
-  const grant = { ...parsePrincipal(who), ...tasksOf(options), denial: options.denial === true };
+  const grant = { ...parsePrincipal(who), ...aclTasksOf(options), denial: options.denial === true };
   const { security } = (await context.connect()).admin;
-  const affected = await trackAffectedQueues(security);
+  const affected = await trackDeadLetterAclChanges(security);
   const removed = await security.revoke(grant);
   if (removed.length === 0) {
     throw new CommandError(
@@ -107,13 +111,13 @@ async function revoke(
   }
   const queues = await affected(grant.denial ? [] : removed);
   context.out.result({ removed, queues }, (shown) =>
-    withAffectedQueues(`removed:\n${rulesTable(removed, context.out.style)}`, shown.queues),
+    withDeadLetterAclLines(`removed:\n${aclRulesTable(removed, context.out.style)}`, shown.queues),
   );
   if (grant.denial || !('user' in grant) || context.out.json) return;
   // Check whether the user still has access. Ignore errors: the caller may have revoked its own
   // right to read ACLs.
   const [asked] = await Promise.allSettled([
-    security.why({ user: grant.user, ...tasksOf(options) }),
+    security.why({ user: grant.user, ...aclTasksOf(options) }),
   ]);
   if (asked.status === 'fulfilled' && asked.value.rights.some(({ allowed }) => allowed))
     context.out.note('another rule still allows some of this; "relevo acl why" shows which');
@@ -136,7 +140,7 @@ async function list(context: CommandContext, name: string | undefined): Promise<
   context.out.result({ rules }, () =>
     rules.length === 0
       ? 'no rules; add some with: relevo acl allow USER --produce TOPIC'
-      : rulesTable(rules, context.out.style),
+      : aclRulesTable(rules, context.out.style),
   );
 }
 
@@ -146,9 +150,9 @@ const onlyUser = (name: string | undefined): { readonly user?: string } =>
 async function why(
   context: CommandContext,
   name: string | undefined,
-  options: RuleOptions & { readonly tokenRole?: readonly string[] },
+  options: AclRuleFlags & { readonly tokenRole?: readonly string[] },
 ): Promise<ExitCode> {
-  const question = { ...onlyUser(name), ...tasksOf(options), roles: options.tokenRole ?? [] };
+  const question = { ...onlyUser(name), ...aclTasksOf(options), roles: options.tokenRole ?? [] };
   const { security } = (await context.connect()).admin;
   const { user, mode, rights } = await security.why(question);
   const missing = rights.filter(({ allowed }) => !allowed);
@@ -178,10 +182,10 @@ async function why(
         ['action', 'resource', 'verdict', 'rule'],
         rights.map(({ rule, ...right }) => [
           right.action,
-          resourceText(right),
+          aclResourceText(right),
           right.allowed ? 'allowed' : rule ? 'denied' : 'missing',
           rule &&
-            `${rule.deny ? 'deny' : 'allow'} ${rule.principal} ${rule.action} ${resourceText(rule)}`,
+            `${rule.deny ? 'deny' : 'allow'} ${rule.principal} ${rule.action} ${aclResourceText(rule)}`,
         ]),
         context.out.style,
       ),
@@ -236,7 +240,7 @@ async function suggest(
   if (out.json) return;
   for (const one of skipped)
     out.note(
-      `not suggested: ${one.user} used ${one.action} on ${resourceText(one)}: ${SKIPPED[one.reason]}`,
+      `not suggested: ${one.user} used ${one.action} on ${aclResourceText(one)}: ${SKIPPED[one.reason]}`,
     );
   for (const [prefix, option] of SHARED_PREFIXES) {
     if (

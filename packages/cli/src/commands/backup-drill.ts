@@ -2,7 +2,7 @@
 import { Command } from 'commander';
 import type { ListedPoints } from '@relevo/client';
 import { restorePointText } from '../backup/backup-view.ts';
-import { runRestoreDrill, type DrillReport } from '../backup/drill.ts';
+import { runRestoreDrill, type RestoreDrillReport } from '../backup/drill.ts';
 import { parseRestorePointChoice } from '../backup/point-choice.ts';
 import {
   commandAction,
@@ -25,7 +25,7 @@ interface DrillOptions {
   readonly cluster?: string;
 }
 
-export const drillCommand = (host: ProcessHost): Command =>
+export const restoreDrillCommand = (host: ProcessHost): Command =>
   withOutputOptions(new Command('drill'))
     .description(
       'restore a point into a throw-away broker on this machine, and read all of it. It only reads the store, and ' +
@@ -110,7 +110,7 @@ function choose(
 }
 
 function reportText(
-  { point, topics, warnings, restoreMs, readMs }: DrillReport,
+  { point, topics, warnings, restoreMs, readMs }: RestoreDrillReport,
   style: Style,
 ): string {
   const rows = topics.map((one) => [one.topic, one.partitions, one.records, bytesText(one.bytes)]);

@@ -1,10 +1,10 @@
 /** Clusters that share an object store each have a folder in it. These commands manage other clusters' folders. */
 import type { Command } from 'commander';
-import { foldersText, folderReleaseText } from '../backup/backup-view.ts';
+import { clusterFoldersText, folderReleaseText } from '../backup/backup-view.ts';
 import { commandAction, type CommandContext, type ProcessHost } from '../context.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 
-export function addStoreCommands(backup: Command, host: ProcessHost): void {
+export function addBackupStoreCommands(backup: Command, host: ProcessHost): void {
   backup
     .command('folders')
     .description('list the clusters in the store, with their sizes, pins and last signs of life')
@@ -21,7 +21,9 @@ export function addStoreCommands(backup: Command, host: ProcessHost): void {
 
 async function folders({ connect, out }: CommandContext): Promise<void> {
   const listed = await (await connect()).admin.backups.folders();
-  out.result({ folders: listed }, (shown) => foldersText(shown.folders, Date.now(), out.style));
+  out.result({ folders: listed }, (shown) =>
+    clusterFoldersText(shown.folders, Date.now(), out.style),
+  );
 }
 
 async function release(

@@ -2,10 +2,10 @@
 import { Command } from 'commander';
 import type { Admin, PointRestoreOptions, RemoteOnlyRecords } from '@relevo/client';
 import {
-  lossesText,
+  remoteOnlyRecordLossesText,
   restorePointText,
   restorePointsText,
-  restoreText,
+  restoredClusterText,
   backupStatusText,
 } from '../backup/backup-view.ts';
 import { chooseRestorePoint, parseRestorePointChoice } from '../backup/point-choice.ts';
@@ -22,8 +22,8 @@ import { progressReporter } from '../moves/following.ts';
 import type { Output } from '../output.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { bytesText, formatCount, plural } from '../units.ts';
-import { drillCommand } from './backup-drill.ts';
-import { addStoreCommands } from './backup-store.ts';
+import { restoreDrillCommand } from './backup-drill.ts';
+import { addBackupStoreCommands } from './backup-store.ts';
 
 const POINT = 'an id, latest, or the last point up to a time (2026-11-21T08:00:00Z) or age (15m)';
 const UNANSWERED = new Set(['ARCHIVE_UNAVAILABLE', 'NO_BROKER', 'TIMED_OUT', 'REQUEST_TIMED_OUT']);
@@ -76,9 +76,9 @@ export function backupCommand(host: ProcessHost): Command {
     .option('--execute', 'forget all points and uploads')
     .option('--accept-loss', 'also give up the records that are only in the store')
     .action(commandAction(host, reset));
-  addStoreCommands(backup, host);
+  addBackupStoreCommands(backup, host);
   backup.commands.forEach(withClusterOptions);
-  return backup.addCommand(drillCommand(host));
+  return backup.addCommand(restoreDrillCommand(host));
 }
 
 async function status({ connect, out }: CommandContext): Promise<ExitCode> {
@@ -177,7 +177,7 @@ async function restoreCluster(
   // real restore would be taken for a retry of the earlier one, and succeed without any effect.
   const plan = await backups.restoreCluster(point, { validateOnly: true });
   const { id } = plan.point;
-  if (!out.json) out.result(plan, (shown) => `${restoreText(shown, out.style)}\n`);
+  if (!out.json) out.result(plan, (shown) => `${restoredClusterText(shown, out.style)}\n`);
   const restored = execute ? await backups.restoreCluster(id, waiting(out, wait)) : plan;
   if (!out.json) out.progressDone();
   out.result(
@@ -227,7 +227,7 @@ async function reset(
     throw error;
   });
   if (!out.json && losses.length > 0)
-    out.result({ losses }, (shown) => `${lossesText(shown.losses, out.style)}\n`);
+    out.result({ losses }, (shown) => `${remoteOnlyRecordLossesText(shown.losses, out.style)}\n`);
   const done = execute ? await backups.reset({ acceptLoss }) : {};
   const forgotten = plural(points, 'restore point');
   out.result({ store, points, losses, ...done, executed: execute }, (shown) =>

@@ -1,19 +1,19 @@
 /** `relevo bench`: measures a running cluster from one client. */
 import { Command, Option } from 'commander';
 import { benchConsume } from '../bench/consume.ts';
-import { NUMBER_BYTES, benchEndToEnd } from '../bench/end-to-end.ts';
+import { BENCH_RECORD_NUMBER_BYTES, benchEndToEnd } from '../bench/end-to-end.ts';
 import { benchProduce } from '../bench/produce.ts';
-import { printEndToEnd, printBenchResults } from '../bench/report.ts';
+import { printEndToEndLatencies, printBenchResults } from '../bench/report.ts';
 import { withBenchTopic, type BenchTopicOptions } from '../bench/target.ts';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { quantityBetween } from '../quantity-options.ts';
+import { quantityOptionParser } from '../quantity-options.ts';
 
 const KIB = 1024;
 const RECORD_BYTES_MAX = 1024 * KIB;
@@ -28,7 +28,7 @@ export function benchCommand(host: ProcessHost): Command {
     .addOption(records(1_000_000))
     .addOption(recordBytes(KIB, 0))
     .addOption(rate())
-    .option('--keys <n>', 'number of different keys, 0 for none', integerBetween(0, 1e9), 0)
+    .option('--keys <n>', 'number of different keys, 0 for none', integerOptionParser(0, 1e9), 0)
     .addOption(
       new Option('--acks <who>', 'acknowledgements that a write waits for')
         .choices(['all', 'leader', 'none'])
@@ -42,12 +42,12 @@ export function benchCommand(host: ProcessHost): Command {
     .option(
       '--linger <ms>',
       'how long a batch waits for more records (default: until earlier ones are acknowledged, at most 15; 5 with --acks none)',
-      quantityBetween(0, 60_000, 'ms'),
+      quantityOptionParser(0, 60_000, 'ms'),
     )
     .option(
       '--batch-bytes <n>',
       'maximum size of a batch',
-      quantityBetween(KIB, 16 * KIB * KIB, 'bytes'),
+      quantityOptionParser(KIB, 16 * KIB * KIB, 'bytes'),
       64 * KIB,
     )
     .action(commandAction(host, produce));
@@ -60,19 +60,24 @@ export function benchCommand(host: ProcessHost): Command {
     .action(commandAction(host, consume));
   target(bench.command('end-to-end'))
     .description('latency from sending a record to receiving it, at a steady rate')
-    .option('--rate <n>', 'records per second', integerBetween(1, 10_000_000), 1000)
-    .option('--duration <s>', 'how long to measure', quantityBetween(1, 86_400, 's'), 10)
-    .option('--warm-up <s>', 'time before the measurement starts', quantityBetween(0, 3600, 's'), 2)
+    .option('--rate <n>', 'records per second', integerOptionParser(1, 10_000_000), 1000)
+    .option('--duration <s>', 'how long to measure', quantityOptionParser(1, 86_400, 's'), 10)
+    .option(
+      '--warm-up <s>',
+      'time before the measurement starts',
+      quantityOptionParser(0, 3600, 's'),
+      2,
+    )
     .option(
       '--one-at-a-time <n>',
       'instead of a rate: send n records, each when the one before has arrived',
-      integerBetween(1, RECORDS_MAX),
+      integerOptionParser(1, RECORDS_MAX),
     )
-    .addOption(recordBytes(100, NUMBER_BYTES))
+    .addOption(recordBytes(100, BENCH_RECORD_NUMBER_BYTES))
     .option(
       '--linger <ms>',
       'how long a batch waits for more records',
-      quantityBetween(0, 60_000, 'ms'),
+      quantityOptionParser(0, 60_000, 'ms'),
       0,
     )
     .action(commandAction(host, endToEnd));
@@ -85,29 +90,29 @@ const target = (command: Command): Command =>
     .option(
       '-p, --partitions <n>',
       'partitions of the temporary topic',
-      integerBetween(1, 100_000),
+      integerOptionParser(1, 100_000),
       6,
     )
     .option(
       '-r, --replication-factor <n>',
       'replicas of the temporary topic',
-      integerBetween(1, 32_767),
+      integerOptionParser(1, 32_767),
     )
     .option('--keep', 'do not delete the temporary topic');
 
 const records = (preset: number): Option =>
   new Option('-n, --records <n>', 'number of records')
-    .argParser(integerBetween(1, RECORDS_MAX))
+    .argParser(integerOptionParser(1, RECORDS_MAX))
     .default(preset);
 
 const recordBytes = (preset: number, min: number): Option =>
   new Option('-s, --record-bytes <n>', 'size of a value')
-    .argParser(quantityBetween(min, RECORD_BYTES_MAX, 'bytes'))
+    .argParser(quantityOptionParser(min, RECORD_BYTES_MAX, 'bytes'))
     .default(preset);
 
 const rate = (): Option =>
   new Option('--rate <n>', 'records per second (default: as fast as possible)').argParser(
-    integerBetween(1, 100_000_000),
+    integerOptionParser(1, 100_000_000),
   );
 
 interface ProduceOptions extends BenchTopicOptions {
@@ -180,6 +185,6 @@ const endToEnd = (context: CommandContext, options: EndToEndOptions): Promise<Ex
       recordBytes: options.recordBytes,
       lingerMs: options.linger,
     });
-    printEndToEnd(context, figures);
+    printEndToEndLatencies(context, figures);
     return EXIT.ok;
   });

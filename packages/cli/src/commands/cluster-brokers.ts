@@ -4,28 +4,28 @@ import { RelevoError } from '@relevo/client';
 import { Argument, Option, type Command } from 'commander';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { timeoutOption, watchCommand, withMoveProgress } from '../moves/following.ts';
+import { timeoutOption, suggestedWatchMovesCommand, withMoveProgress } from '../moves/following.ts';
 import { movePlanSummary } from '../moves/moves-view.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
 
 const ASK_EVERY_MS = 500;
 
-export const idArgument = (meaning = 'the id that "relevo cluster status" shows'): Argument =>
-  new Argument('<id>', meaning).argParser(integerBetween(0, 2 ** 31 - 1));
+export const brokerIdArgument = (meaning = 'the id that "relevo cluster status" shows'): Argument =>
+  new Argument('<id>', meaning).argParser(integerOptionParser(0, 2 ** 31 - 1));
 
 export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
   withClusterOptions(
     cluster
       .command('decommission')
       .description('move all replicas off a live or dead broker, and remove it for good')
-      .addArgument(idArgument())
+      .addArgument(brokerIdArgument())
       .option('--force', 'also if partitions end on fewer racks')
       .option('--dry-run', 'only show what would move, and whether the quorum would shrink')
       .option('--no-wait', 'only begin; the cluster does the rest')
@@ -44,7 +44,7 @@ export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
     cluster
       .command('degrade')
       .description('let a broker lead and stay in sync only where it is needed; it keeps copying')
-      .addArgument(idArgument())
+      .addArgument(brokerIdArgument())
       .option('--end', 'end that, also if the controller began it')
       .action(commandAction(host, degrade)),
   );
@@ -52,7 +52,7 @@ export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
     cluster
       .command('can-stop')
       .description('exit code 0 if the broker can stop now without costing availability, else 1')
-      .addArgument(idArgument())
+      .addArgument(brokerIdArgument())
       .option('--wait', 'wait until it can')
       .addOption(timeoutOption().implies({ wait: true }))
       .action(commandAction(host, canStop)),
@@ -97,7 +97,7 @@ async function decommission(
   const begun = `decommissioning broker ${broker}: ${movePlanSummary(plan)}`;
   if (wait === false) {
     out.result({ broker, removed: false, ...plan }, ({ notes }) => [begun, ...notes].join('\n'));
-    if (!out.json) out.note(`to follow: ${watchCommand(context)}`);
+    if (!out.json) out.note(`to follow: ${suggestedWatchMovesCommand(context)}`);
     return;
   }
   if (!out.json) out.note(begun, ...plan.notes.filter((note) => !warnings.includes(note)));

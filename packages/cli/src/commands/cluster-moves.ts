@@ -4,7 +4,7 @@ import { escapeControlCharactersDeep } from '@relevo/base/printable';
 import type { Admin } from '@relevo/client';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
@@ -16,19 +16,19 @@ import {
   waitForMoves,
   throttleOf,
   timeoutOption,
-  withMoveOptions,
+  withReplicaMoveOptions,
   withMoveProgress,
-  type MoveOptions,
+  type ReplicaMoveFlags,
 } from '../moves/following.ts';
-import { movesText, movePlanText } from '../moves/moves-view.ts';
-import { quantityBetween } from '../quantity-options.ts';
+import { replicaMovesText, movePlanText } from '../moves/moves-view.ts';
+import { quantityOptionParser } from '../quantity-options.ts';
 
 const TERMINAL_EVERY_MS = 500;
-const NUMBER = integerBetween(0, 2 ** 31 - 1);
+const NUMBER = integerOptionParser(0, 2 ** 31 - 1);
 
-export function addMoveCommands(cluster: Command, host: ProcessHost): void {
+export function addReplicaMoveCommands(cluster: Command, host: ProcessHost): void {
   withClusterOptions(
-    withMoveOptions(
+    withReplicaMoveOptions(
       cluster
         .command('rebalance')
         .description('show the moves that would even out replicas, leaders and bytes')
@@ -51,14 +51,14 @@ export function addMoveCommands(cluster: Command, host: ProcessHost): void {
       .option(
         '--every <ms>',
         'time between refreshes (default: 500ms on a terminal, else 5s)',
-        quantityBetween(50, 3_600_000, 'ms'),
+        quantityOptionParser(50, 3_600_000, 'ms'),
       )
       .option('--wait', 'wait until nothing moves')
       .addOption(timeoutOption().implies({ wait: true }))
       .action(commandAction(host, moves)),
   );
   withClusterOptions(
-    withMoveOptions(
+    withReplicaMoveOptions(
       cluster
         .command('move')
         .description('move partitions to brokers of your choice; the balancer leaves them there')
@@ -87,7 +87,7 @@ function idList(text: string): readonly number[] {
 
 async function rebalance(
   context: CommandContext,
-  options: MoveOptions & { readonly execute?: boolean; readonly cancel?: boolean },
+  options: ReplicaMoveFlags & { readonly execute?: boolean; readonly cancel?: boolean },
 ): Promise<void> {
   const { execute = false, wait } = options;
   if (wait === true && !execute) throw usageError('--wait needs --execute, which starts the moves');
@@ -124,7 +124,7 @@ async function moves(
     const listed = await admin.moves.list({ topics });
     return out.json
       ? JSON.stringify(listed)
-      : movesText(escapeControlCharactersDeep(listed), out.style);
+      : replicaMovesText(escapeControlCharactersDeep(listed), out.style);
   };
   if (options.watch === true) {
     // List once before watching, so that a mistyped topic fails the command. `watchUntilInterrupted` keeps going
@@ -146,7 +146,7 @@ async function moves(
   out.line(await look());
 }
 
-interface ManualOptions extends MoveOptions {
+interface ManualOptions extends ReplicaMoveFlags {
   readonly replicas?: readonly number[];
   readonly force?: boolean;
   readonly cancel?: boolean;

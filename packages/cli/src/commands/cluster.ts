@@ -15,12 +15,12 @@ import {
 import { askEachBroker } from '../each-broker.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { watchUntilInterrupted } from '../live-display.ts';
-import { fetchMoveActivity, type MoveActivity } from '../moves/activity.ts';
+import { fetchMoveActivity, type ReplicaMoveActivity } from '../moves/activity.ts';
 import { formatTable } from '../output.ts';
 import { plural } from '../units.ts';
-import { quantityBetween } from '../quantity-options.ts';
-import { addBrokerCommands, idArgument } from './cluster-brokers.ts';
-import { addMoveCommands } from './cluster-moves.ts';
+import { quantityOptionParser } from '../quantity-options.ts';
+import { addBrokerCommands, brokerIdArgument } from './cluster-brokers.ts';
+import { addReplicaMoveCommands } from './cluster-moves.ts';
 
 const WATCH_EVERY_MS = 500;
 /** How long `cluster status` waits for the list of reassignments and the balancer's plan. */
@@ -42,12 +42,12 @@ export function clusterCommand(host: ProcessHost): Command {
       .option(
         '--every <ms>',
         'time between refreshes',
-        quantityBetween(50, 3_600_000, 'ms'),
+        quantityOptionParser(50, 3_600_000, 'ms'),
         WATCH_EVERY_MS,
       )
       .action(commandAction(host, status)),
   );
-  addMoveCommands(cluster, host);
+  addReplicaMoveCommands(cluster, host);
   addBrokerCommands(cluster, host);
   withClusterOptions(
     cluster
@@ -58,7 +58,7 @@ export function clusterCommand(host: ProcessHost): Command {
   withClusterOptions(
     cluster
       .command('remove-broker')
-      .addArgument(idArgument())
+      .addArgument(brokerIdArgument())
       .description(
         'forget a stopped broker without replicas; if it starts again, it registers again',
       )
@@ -67,14 +67,14 @@ export function clusterCommand(host: ProcessHost): Command {
   withClusterOptions(
     cluster
       .command('add-voter')
-      .addArgument(idArgument('a running node with the role controller'))
+      .addArgument(brokerIdArgument('a running node with the role controller'))
       .description('give a node a vote in the quorum')
       .action(commandAction(host, addVoter)),
   );
   withClusterOptions(
     cluster
       .command('remove-voter')
-      .addArgument(idArgument())
+      .addArgument(brokerIdArgument())
       .description('take the vote in the quorum from a node, until add-voter gives it back')
       .action(commandAction(host, removeVoter)),
   );
@@ -112,7 +112,7 @@ async function status(
 interface Status {
   readonly cluster: DescribedCluster;
   readonly nodes: NodeDescriptions;
-  readonly activity: MoveActivity;
+  readonly activity: ReplicaMoveActivity;
 }
 
 async function askStatus(context: CommandContext, admin: Admin): Promise<Status> {

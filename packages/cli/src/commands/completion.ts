@@ -6,7 +6,7 @@ import { completeCommandLine, type Suggestions } from '../completion/complete.ts
 import { COMPLETION_SCRIPTS } from '../completion/scripts.ts';
 import { bootstrapFrom, type ProcessHost } from '../context.ts';
 import { readProfiles } from '../profiles.ts';
-import { securityFrom } from '../security/credentials.ts';
+import { connectionSecurityFrom } from '../security/credentials.ts';
 
 /** Lookups for tab completion time out quickly, because the user is waiting at the prompt. */
 const WITHIN = { timeoutMs: 1000 };
@@ -24,7 +24,7 @@ export const completionCommand = (host: ProcessHost): Command =>
     });
 
 /** Prints the suggestions that a shell's completion script asks for. `program` loads one command's module. */
-export async function printSuggestions(
+export async function printCompletionSuggestions(
   host: ProcessHost,
   typed: readonly string[],
   program: (name: string | undefined) => Promise<Command>,
@@ -81,7 +81,7 @@ async function fromCluster(
     const addresses = bootstrapFrom(host.env, options);
     const relevo = await Relevo.connect({
       brokers: addresses,
-      ...(await securityFrom(host, options, { addresses, mayAsk: false })),
+      ...(await connectionSecurityFrom(host, options, { addresses, mayAsk: false })),
       connectTimeoutMs: WITHIN.timeoutMs,
       logLevel: 'error',
     });

@@ -1,7 +1,7 @@
 /** `relevo config`: shows and changes the settings of running brokers. */
 import { Command } from 'commander';
 import type { BrokerSetting } from '@relevo/client';
-import { commandAction, integerBetween, withClusterOptions } from '../context.ts';
+import { commandAction, integerOptionParser, withClusterOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
@@ -28,7 +28,7 @@ export function configCommand(host: ProcessHost): Command {
         .option(
           '--broker <id>',
           'this broker instead of the cluster',
-          integerBetween(0, 2 ** 31 - 1),
+          integerOptionParser(0, 2 ** 31 - 1),
         ),
     );
   command('get [names...]', 'values, and where they come from')

@@ -7,13 +7,13 @@ import {
   loadConnectLibrary,
   localPipelines,
   loadPipelineFiles,
-  type FileOptions,
+  type PipelineFileFlags,
 } from '../connect/pipelines.ts';
 import { runPipelines } from '../connect/run.ts';
 import { printPipelineStatus } from '../connect/status.ts';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   withOutputOptions,
 } from '../context.ts';
@@ -50,7 +50,7 @@ export function connectCommand(host: ProcessHost): Command {
     .action(commandAction(host, init));
   withFile('check', 'test settings, connections and rights, and show a sample. Writes nothing')
     .option(...HOST)
-    .option('--sample <n>', 'how many records to read (default: 3)', integerBetween(0, 1_000))
+    .option('--sample <n>', 'how many records to read (default: 3)', integerOptionParser(0, 1_000))
     .action(commandAction(host, check));
   withFile('run', 'run the pipelines until Ctrl-C. Several workers share the work')
     .option(...HOST)
@@ -114,7 +114,7 @@ async function init(
 async function check(
   context: CommandContext,
   file: string,
-  options: FileOptions & { sample?: number },
+  options: PipelineFileFlags & { sample?: number },
 ): Promise<ExitCode> {
   const { out } = context;
   const { checkPipeline } = await loadConnectLibrary();
@@ -150,7 +150,7 @@ async function check(
 async function verify(
   context: CommandContext,
   file: string,
-  options: FileOptions,
+  options: PipelineFileFlags,
 ): Promise<ExitCode> {
   const { verifyPipeline } = await loadConnectLibrary();
   const pipelines = await loadPipelineFiles(context, file, options);
@@ -182,7 +182,7 @@ async function verify(
 async function reset(
   context: CommandContext,
   file: string,
-  options: FileOptions & { execute?: boolean; dropUnrecorded?: boolean },
+  options: PipelineFileFlags & { execute?: boolean; dropUnrecorded?: boolean },
 ): Promise<void> {
   const { out } = context;
   const { resetPipeline } = await loadConnectLibrary();

@@ -1,12 +1,12 @@
 /** `relevo consume`: prints records on stdout. */
 import { Command, Option } from 'commander';
 import type { Consumer, Gap, Isolation, Relevo, Stall } from '@relevo/client';
-import { narrowToLast } from '../consume/last-records.ts';
+import { narrowRangesToLastRecords } from '../consume/last-records.ts';
 import { printJobs } from '../consume/jobs.ts';
 import { NewestRecords } from '../consume/newest.ts';
 import {
   openTransactionWarning,
-  checkPositions,
+  checkFromAndUntilFlags,
   offsetRangesOf,
   type OffsetRange,
   type ConsumeSelection,
@@ -14,14 +14,18 @@ import {
 import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { parsePosition } from '../position.ts';
-import { RecordDecoder, withDecodeOptions, type DecodeOptions } from '../record-decoder.ts';
-import { compileFormat } from '../record-format.ts';
+import { parseLogPositionOption } from '../position.ts';
+import {
+  RecordDecoder,
+  withSchemaDecodeOptions,
+  type SchemaDecodeFlags,
+} from '../record-decoder.ts';
+import { compileRecordFormat } from '../record-format.ts';
 import { noteParsedTime } from '../time.ts';
 import { durationText, plural } from '../units.ts';
 
@@ -30,7 +34,7 @@ const DEFAULT_FORMAT = '%v\\n';
 const LAST_MAX = 100_000;
 const FENCED = new Set<unknown>(['FENCED_MEMBER_EPOCH', 'UNKNOWN_MEMBER_ID', 'GROUP_ID_NOT_FOUND']);
 
-interface ConsumeOptions extends DecodeOptions {
+interface ConsumeOptions extends SchemaDecodeFlags {
   readonly from: string;
   readonly until?: string;
   readonly last?: number;
@@ -45,7 +49,7 @@ interface ConsumeOptions extends DecodeOptions {
 
 export function consumeCommand(host: ProcessHost): Command {
   return withClusterOptions(
-    withDecodeOptions(new Command('consume'))
+    withSchemaDecodeOptions(new Command('consume'))
       .description(
         'Read records up to the current end of the topic, or keep reading with --follow.',
       )
@@ -63,14 +67,14 @@ export function consumeCommand(host: ProcessHost): Command {
       )
       .addOption(
         new Option('--last <n>', 'only the newest n records of the topic, oldest first')
-          .argParser(integerBetween(1, LAST_MAX))
+          .argParser(integerOptionParser(1, LAST_MAX))
           .conflicts('from'),
       )
       .option('-p, --partition <n>', 'read only this partition; may be repeated', partition)
       .option(
         '-n, --max <n>',
         'stop after this many records',
-        integerBetween(0, Number.MAX_SAFE_INTEGER),
+        integerOptionParser(0, Number.MAX_SAFE_INTEGER),
       )
       .option('-f, --follow', 'wait for new records until Ctrl-C')
       .addOption(
@@ -100,7 +104,7 @@ export function consumeCommand(host: ProcessHost): Command {
   );
 }
 
-const number = integerBetween(0, 2 ** 31 - 1);
+const number = integerOptionParser(0, 2 ** 31 - 1);
 const partition = (text: string, earlier: readonly number[] = []): readonly number[] => [
   ...earlier,
   number(text),
@@ -111,7 +115,7 @@ async function consume(
   topic: string,
   options: ConsumeOptions,
 ): Promise<void> {
-  const format = compileFormat(
+  const format = compileRecordFormat(
     options.format ?? (context.out.json ? 'json' : DEFAULT_FORMAT),
     context.out,
   );
@@ -119,8 +123,8 @@ async function consume(
   const wanted: ConsumeSelection = {
     topic,
     partitions: options.partition,
-    from: parsePosition(options.from, nowMs),
-    until: parsePosition(options.until ?? 'latest', nowMs, '--until'),
+    from: parseLogPositionOption(options.from, nowMs),
+    until: parseLogPositionOption(options.until ?? 'latest', nowMs, '--until'),
     isolation: options.isolation ?? 'read_committed',
   };
   noteParsedTime(context.out, `--from ${options.from}`, wanted.from);
@@ -128,7 +132,7 @@ async function consume(
   const isMember = options.group !== undefined || options.share !== undefined;
   const isEndless = isMember && options.max === undefined;
   const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
-  await checkPositions(relevo.admin, wanted);
+  await checkFromAndUntilFlags(relevo.admin, wanted);
   const decoder = new RecordDecoder(context, options);
   const writer = new RecordWriter(context.out, format, options.max ?? Infinity, decoder);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
@@ -176,7 +180,7 @@ async function writeNewest(
   writer: RecordWriter,
   count: number,
 ): Promise<void> {
-  const last = read(await narrowToLast(ranges, count, read));
+  const last = read(await narrowRangesToLastRecords(ranges, count, read));
   if (ranges.length === 1) return writeAll(last, writer);
   const newest = new NewestRecords(count);
   for await (const records of last) newest.add(records, await writer.formatFor(records));

@@ -6,9 +6,9 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { collectFacts } from '../doctor/examine.ts';
-import { findingsText, overallStatus } from '../doctor/findings.ts';
-import { runChecks } from '../doctor/checks.ts';
+import { collectDoctorFacts } from '../doctor/examine.ts';
+import { doctorFindingsText, overallFindingStatus } from '../doctor/findings.ts';
+import { runDoctorChecks } from '../doctor/checks.ts';
 import { parseHostPort } from '../doctor/reach.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 
@@ -55,11 +55,11 @@ async function doctor(context: CommandContext, options: DoctorOptions): Promise<
     throw usageError(`${given.length} addresses were given; the maximum is ${GIVEN_MAX}`);
   }
   const security = await context.security(given);
-  const facts = await unlessStopped(collectFacts(given, security), context.signal);
-  const findings = runChecks(facts);
-  const verdict = overallStatus(findings);
+  const facts = await unlessStopped(collectDoctorFacts(given, security), context.signal);
+  const findings = runDoctorChecks(facts);
+  const verdict = overallFindingStatus(findings);
   context.out.result({ checks: findings, verdict }, ({ checks }) =>
-    findingsText(checks, context.out.style),
+    doctorFindingsText(checks, context.out.style),
   );
   const hasFailed = verdict === 'fail' || (verdict === 'warn' && options.strict === true);
   return hasFailed ? EXIT.failed : EXIT.ok;

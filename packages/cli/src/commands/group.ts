@@ -26,31 +26,36 @@ import {
   groupStateText,
   assignmentReasonsText,
 } from '../group/group-view.ts';
-import { csvLine, parseOffsets, type GroupOffset } from '../group/offsets-csv.ts';
+import { csvLine, parseOffsetsCsv, type GroupOffset } from '../group/offsets-csv.ts';
 import {
   describeEach,
   showOrWatch,
   withWatchOptions,
-  type Overview,
+  type WatchableOverview,
   type WatchOptions,
 } from '../group/overview.ts';
 import { keyJson } from '../group/problem-view.ts';
 import {
-  checkedReset,
-  noteResetTime,
-  plannedOffsets,
-  firstResetError,
-  showReset,
+  resetOffsetsAfterDryRun,
+  noteOffsetResetTime,
+  plannedResetOffsets,
+  firstOffsetResetError,
+  printOffsetResets,
   topicOption,
-  withResetOptions,
+  withOffsetResetOptions,
 } from '../group/reset-command.ts';
-import type { ResetResult, ResetOptions } from '../group/reset-command.ts';
+import type { GroupOffsetResetResult, OffsetResetFlags } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
 import { formatTable } from '../output.ts';
-import { brokerGaps, checkComplete, emptyListText, groupLagGaps } from '../partial-answers.ts';
+import {
+  missingBrokerAnswers,
+  checkNoAnswerMissing,
+  emptyListText,
+  missingGroupLagAnswers,
+} from '../partial-answers.ts';
 import { pathOption } from '../path-option.ts';
 import { refuseTimeAsOffset } from '../position.ts';
-import { checkAndRunSteps } from '../steps.ts';
+import { precheckAndRunCommandSteps } from '../steps.ts';
 import { ignoreErrorCode } from '../streams/application.ts';
 import { plural } from '../units.ts';
 
@@ -83,7 +88,7 @@ export function groupCommand(host: ProcessHost): Command {
     ).action(commandAction(host, showLag)),
   );
   withClusterOptions(
-    withResetOptions(
+    withOffsetResetOptions(
       group
         .command('reset-offsets <group>')
         .description(
@@ -139,7 +144,7 @@ async function listGroups(
   const { admin } = await connect();
   const options = state === undefined ? {} : { states: [state] };
   const { groups, missingBrokers } = await admin.listGroups(options);
-  const gaps = brokerGaps(missingBrokers);
+  const gaps = missingBrokerAnswers(missingBrokers);
   out.result(groups, () =>
     groups.length === 0
       ? emptyListText('no groups yet; consumers with a group create them', gaps)
@@ -152,7 +157,7 @@ async function listGroups(
           out.style,
         ),
   );
-  checkComplete(gaps);
+  checkNoAnswerMissing(gaps);
 }
 
 async function describeGroups(
@@ -168,7 +173,7 @@ async function describeGroups(
       .map((group) => show(group, Date.now(), out.style))
       .join('\n\n'),
   );
-  checkComplete(groupLagGaps(groups));
+  checkNoAnswerMissing(missingGroupLagAnswers(groups));
 }
 
 const describeAll = (admin: Admin, names: readonly string[]): Promise<DescribedGroup[]> =>
@@ -193,7 +198,7 @@ async function showLag(
   const { out } = context;
   const { admin } = await context.connect();
   if (topic !== undefined) await admin.describeTopic(topic);
-  const look = async (): Promise<Overview> => {
+  const look = async (): Promise<WatchableOverview> => {
     const listed = names.length > 0 ? undefined : await admin.listGroups();
     // Leave out share groups: their lag is shown by `relevo queue lag`.
     const wanted = listed?.groups.filter(({ type }) => type !== 'share').map(({ group }) => group);
@@ -202,7 +207,10 @@ async function showLag(
       const partitions = group.partitions.filter((at) => at.topic === topic);
       return partitions.length === 0 ? [] : { ...group, partitions };
     });
-    const gaps = [...brokerGaps(listed?.missingBrokers ?? []), ...groupLagGaps(groups)];
+    const gaps = [
+      ...missingBrokerAnswers(listed?.missingBrokers ?? []),
+      ...missingGroupLagAnswers(groups),
+    ];
     const lags = groups.map(groupLagOf);
     if (out.json) return { text: JSON.stringify(lags), gaps };
     const text =
@@ -215,15 +223,15 @@ async function showLag(
 async function resetOffsets(
   { connect, out }: CommandContext,
   group: string,
-  { topic: topics = [], execute = false, ...target }: ResetOptions,
+  { topic: topics = [], execute = false, ...target }: OffsetResetFlags,
 ): Promise<ExitCode> {
   const to = resetPosition(target, Date.now());
-  noteResetTime(out, target, to);
+  noteOffsetResetTime(out, target, to);
   const { admin } = await connect();
-  const offsets = await checkedReset({ group, to, topics, execute }, (request) =>
+  const offsets = await resetOffsetsAfterDryRun({ group, to, topics, execute }, (request) =>
     admin.resetGroupOffsets(request),
   );
-  return showReset(out, [{ group, offsets }], execute);
+  return printOffsetResets(out, [{ group, offsets }], execute);
 }
 
 async function exportOffsets(
@@ -252,7 +260,7 @@ async function importOffsets(
   { group, execute = false }: { group?: string; execute?: boolean },
 ): Promise<ExitCode> {
   const bytes = file === '-' ? await buffer(host.stdin) : readFileSync(pathOption(file, host.env));
-  const lines = parseOffsets(decodeTextFile(bytes));
+  const lines = parseOffsetsCsv(decodeTextFile(bytes));
   const isNamed = lines.some((line) => line.group !== undefined);
   const byGroup = offsetsByGroup(lines, isNamed && isFromProfile('group') ? undefined : group);
   if (byGroup.size === 0 && !out.json) {
@@ -260,19 +268,19 @@ async function importOffsets(
     return EXIT.ok;
   }
   const { admin } = await connect();
-  const plans: (ResetResult & { readonly wanted: readonly GroupOffset[] })[] = [];
+  const plans: (GroupOffsetResetResult & { readonly wanted: readonly GroupOffset[] })[] = [];
   for (const [name, wanted] of byGroup) {
     const offsets = await admin.resetGroupOffsets({ group: name, to: { offsets: wanted } });
     await checkImportedTimes(wanted, offsets);
     plans.push({ group: name, wanted, offsets });
   }
-  if (!execute) return showReset(out, plans, false);
-  const resets: ResetResult[] = [];
-  await checkAndRunSteps(
+  if (!execute) return printOffsetResets(out, plans, false);
+  const resets: GroupOffsetResetResult[] = [];
+  await precheckAndRunCommandSteps(
     plans.map(({ group: name, wanted, offsets }) => ({
       target: `group ${name}`,
       check: async () => {
-        const refusal = firstResetError(offsets);
+        const refusal = firstOffsetResetError(offsets);
         if (refusal !== undefined) throw refusal;
         await checkStopped(admin, name).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND'));
       },
@@ -282,7 +290,7 @@ async function importOffsets(
       },
     })),
   );
-  return showReset(out, resets, true);
+  return printOffsetResets(out, resets, true);
 }
 
 async function checkImportedTimes(
@@ -292,7 +300,8 @@ async function checkImportedTimes(
   for (const { topic, partition, offset } of wanted) {
     await refuseTimeAsOffset(
       offset,
-      () => plannedOffsets(plan.filter((at) => at.topic === topic && at.partition === partition)),
+      () =>
+        plannedResetOffsets(plan.filter((at) => at.topic === topic && at.partition === partition)),
       (time) => `a file takes no times: reset the offsets of ${topic} with --to ${time}`,
     );
   }
@@ -385,7 +394,7 @@ async function deleteGroups(
       });
     }
   };
-  await checkAndRunSteps(
+  await precheckAndRunCommandSteps(
     [...new Set(groups)].map((group) => ({
       target: `group ${group}`,
       check: () => checkStopped(admin, group, topics),

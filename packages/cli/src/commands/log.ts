@@ -9,11 +9,11 @@ import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import { readAbortedEntries } from '@relevo/log/producers/aborted-files';
-import { acceptLoss } from '@relevo/log/tools/accept-loss';
-import type { AcceptedLoss } from '@relevo/log/tools/accept-loss';
+import { acceptLogDataLoss } from '@relevo/log/tools/accept-loss';
+import type { AcceptedLogDataLoss } from '@relevo/log/tools/accept-loss';
 import { DirectoryNames } from '@relevo/log/files/directory-names';
 import { DURABLE_LOGS_FILE, lostLogs, durableLogEntry } from '@relevo/log/directory/durable-logs';
-import { withJournal } from '@relevo/log/tools/journal-view';
+import { overlayJournalOnDisk } from '@relevo/log/tools/journal-view';
 import type { JournalView } from '@relevo/log/tools/journal-view';
 import {
   CLEAN_SHUTDOWN_FILE,
@@ -24,20 +24,24 @@ import {
   offsetFileName,
   parsePartitionName,
 } from '@relevo/log/files/file-names';
-import { rangesText } from '@relevo/log/repair/offset-ranges';
+import { formatOffsetRangeList } from '@relevo/log/repair/offset-ranges';
 import { identifyPartition, isPartitionDirectory } from '@relevo/log/files/partition-directory';
 import { LogError } from '@relevo/log/files/log-error';
-import { markerOf } from '@relevo/log/segment/markers';
+import { decodeTransactionMarkerAt } from '@relevo/log/segment/markers';
 import type { TransactionMarker } from '@relevo/log/segment/markers';
 import {
   requiredOffsetRangeOf,
-  recordedFailure,
-  reportOfLost,
-  segmentBases,
+  recordedLogFailure,
+  lostLogReport,
+  listSegmentBaseOffsets,
   storedBatches,
   verifyLog,
 } from '@relevo/log/tools/verify-log';
-import type { Finding, LogReport, StoredBatch } from '@relevo/log/tools/verify-log';
+import type {
+  LogVerificationFinding,
+  LogVerificationReport,
+  StoredBatch,
+} from '@relevo/log/tools/verify-log';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decompressRecords } from '@relevo/record/records';
 import { MetadataBatchCodec } from '@relevo/rpc/gen/cluster/metadata-records';
@@ -48,7 +52,7 @@ import { systemDisk } from '@relevo/runtime/windows-disk';
 import { dryRunStart } from '@relevo/server/start-dry-run';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   withOutputOptions,
   type CommandContext,
@@ -81,10 +85,10 @@ export function logCommand(host: ProcessHost): Command {
       .option(
         '--from <offset>',
         'start at this offset',
-        integerBetween(0, Number.MAX_SAFE_INTEGER),
+        integerOptionParser(0, Number.MAX_SAFE_INTEGER),
         0,
       )
-      .option('-n, --max <n>', 'at most this many batches per log', integerBetween(1, 2 ** 31))
+      .option('-n, --max <n>', 'at most this many batches per log', integerOptionParser(1, 2 ** 31))
       .action(commandAction(host, dump)),
   );
   withOutputOptions(
@@ -122,11 +126,11 @@ async function accept(
   const disk = systemDisk();
   const root = diskPath(directory);
   if (!existsSync(root)) throw new CommandError(`${directory} does not exist`);
-  const done: AcceptedLoss[] = [];
+  const done: AcceptedLogDataLoss[] = [];
   let lock: { release(): void } | undefined;
   try {
     lock = disk.lock(root);
-    done.push(...acceptLoss(disk, root, logs));
+    done.push(...acceptLogDataLoss(disk, root, logs));
   } catch (error) {
     if (!(error instanceof LogError || error instanceof DiskError)) throw error;
     throw new CommandError(error.message);
@@ -147,7 +151,10 @@ async function accept(
 }
 
 /** Tells the user, after `log accept-loss`, what the broker will do with the log when it next starts. */
-function nextStartText({ brokenAt, records }: Pick<LogReport, 'brokenAt' | 'records'>): string {
+function nextStartText({
+  brokenAt,
+  records,
+}: Pick<LogVerificationReport, 'brokenAt' | 'records'>): string {
   if (brokenAt !== undefined) {
     return `At its next start, the broker deletes ALL records from offset ${brokenAt} on: the log is damaged there`;
   }
@@ -171,7 +178,7 @@ interface FoundLog {
 interface Found {
   readonly logs: readonly FoundLog[];
   /** Reports on the partition logs that are missing from their data directory. */
-  readonly lost: readonly LogReport[];
+  readonly lost: readonly LogVerificationReport[];
   /** The data directories at or below the given one. */
   readonly roots: readonly string[];
 }
@@ -179,7 +186,7 @@ interface Found {
 /** The logs in `directory`: the directory itself, or those below it. */
 function findLogs(nodeDisk: Disk, directory: string): Found {
   const found: FoundLog[] = [];
-  const lost: LogReport[] = [];
+  const lost: LogVerificationReport[] = [];
   const roots: string[] = [];
   const look = (path: string, depth: number, around: JournalView): void => {
     const entries = around.disk.list(path);
@@ -187,14 +194,17 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
     const isNamedSo = name === QUORUM_DIRECTORY || isPartitionDirectory(name);
     // Check the contents too: a data directory such as `broker-1` is named like a partition's
     // directory.
-    if (isNamedSo && (segmentBases(around.disk, path).length > 0 || entries.some(isMetadata))) {
+    if (
+      isNamedSo &&
+      (listSegmentBaseOffsets(around.disk, path).length > 0 || entries.some(isMetadata))
+    ) {
       found.push({ path, disk: around.disk, lacksEntries: around.damaged.has(path) });
       return;
     }
-    const view = withJournal(around.disk, path);
+    const view = overlayJournalOnDisk(around.disk, path);
     if (entries.some(isKeptForAllLogs)) {
       roots.push(path);
-      lost.push(...lostLogs(view.disk, path).map((each) => reportOfLost(path, each)));
+      lost.push(...lostLogs(view.disk, path).map((each) => lostLogReport(path, each)));
     }
     if (depth === DEPTH_MAX) return;
     for (const entry of view.disk.list(path)) {
@@ -223,7 +233,7 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
 function directoryMeant(disk: Disk, path: string): string {
   const [root, log] = [dirname(path), parsePartitionName(basename(path))];
   if (log === undefined || !disk.exists(join(root, META_PROPERTIES_FILE))) return path;
-  const journalBacked = withJournal(disk, root).disk;
+  const journalBacked = overlayJournalOnDisk(disk, root).disk;
   return join(root, new DirectoryNames(journalBacked, root).of(log));
 }
 
@@ -233,7 +243,7 @@ function directoryMeant(disk: Disk, path: string): string {
  */
 function viewAround(disk: Disk, path: string): JournalView {
   const isLog = isPartitionDirectory(basename(path)) && disk.exists(dirname(path));
-  return isLog ? withJournal(disk, dirname(path)) : { disk, damaged: new Set() };
+  return isLog ? overlayJournalOnDisk(disk, dirname(path)) : { disk, damaged: new Set() };
 }
 
 const isKeptForAllLogs = ({ name }: { readonly name: string }): boolean =>
@@ -247,7 +257,7 @@ async function verify(context: CommandContext, directory: string): Promise<ExitC
   const { out } = context;
   const { logs, lost, roots } = findLogs(systemDisk(), directory);
   warnOfBroker(context, logs);
-  const checked: LogReport[] = [...lost];
+  const checked: LogVerificationReport[] = [...lost];
   for (const { path, disk, lacksEntries } of logs) {
     out.progress(`${checked.length - lost.length} of ${plural(logs.length, 'log')}: ${path}`);
     checked.push(reportOn({ path, disk, lacksEntries }));
@@ -267,15 +277,18 @@ async function verify(context: CommandContext, directory: string): Promise<ExitC
  * Problems that belong to no particular log are returned as `findings`.
  */
 async function withStartFindings(
-  checked: readonly LogReport[],
+  checked: readonly LogVerificationReport[],
   roots: readonly string[],
-): Promise<{ readonly reports: LogReport[]; readonly findings: Finding[] }> {
+): Promise<{
+  readonly reports: LogVerificationReport[];
+  readonly findings: LogVerificationFinding[];
+}> {
   const deps = { disk: systemDisk(), crc32c, clock: new SystemClock() };
   const reports = new Map(checked.map((report) => [report.directory, report]));
   const isIntact = (path: string): boolean => reports.get(path)?.damages === 0;
   const parents = checked.map(({ directory }) => dirname(directory));
   const around = parents.filter((path) => existsSync(join(path, META_PROPERTIES_FILE)));
-  const findings: Finding[] = [];
+  const findings: LogVerificationFinding[] = [];
   for (const root of new Set([...roots, ...around])) {
     for (const finding of await dryRunStart(root, isIntact, deps)) {
       const report = reports.get(finding.path);
@@ -291,17 +304,20 @@ async function withStartFindings(
   return { reports: [...reports.values()], findings };
 }
 
-const damagesIn = (reports: readonly LogReport[], findings: readonly Finding[]): number =>
+const damagesIn = (
+  reports: readonly LogVerificationReport[],
+  findings: readonly LogVerificationFinding[],
+): number =>
   reports.reduce((sum, report) => sum + report.damages, 0) +
   findings.filter(({ severity }) => severity === 'damage').length;
 
-const reportOn = ({ path, disk, lacksEntries }: FoundLog): LogReport =>
+const reportOn = ({ path, disk, lacksEntries }: FoundLog): LogVerificationReport =>
   verifyLog(
     {
       directory: path,
       known: requiredOffsetRangeOf(disk, path),
       noted: durableLogEntry(disk, path),
-      failure: recordedFailure(disk, path),
+      failure: recordedLogFailure(disk, path),
       lacksEntries,
       cleanShutdown: existsSync(join(dirname(path), CLEAN_SHUTDOWN_FILE)),
     },
@@ -318,8 +334,8 @@ function warnOfBroker({ out }: CommandContext, logs: readonly FoundLog[]): void 
 }
 
 function verifyText(
-  reports: readonly LogReport[],
-  ofDirectories: readonly Finding[],
+  reports: readonly LogVerificationReport[],
+  ofDirectories: readonly LogVerificationFinding[],
   directory: string,
 ): string {
   const rows = reports.map((report) => [
@@ -338,7 +354,7 @@ function verifyText(
     ...moreText(report),
     ...(report.unreadable.length > 0
       ? [
-          `${nameIn(directory, report.directory)}: offsets ${rangesText(report.unreadable)} cannot be read`,
+          `${nameIn(directory, report.directory)}: offsets ${formatOffsetRangeList(report.unreadable)} cannot be read`,
         ]
       : []),
   ]);
@@ -381,15 +397,15 @@ function adviceFor(path: string): string {
   );
 }
 
-function stateOf({ damages, isLossAccepted }: LogReport): string {
+function stateOf({ damages, isLossAccepted }: LogVerificationReport): string {
   if (damages === 0) return 'ok';
   return isLossAccepted ? 'loss accepted' : plural(damages, 'error');
 }
 
-const findingText = ({ severity, path, position, message }: Finding): string =>
+const findingText = ({ severity, path, position, message }: LogVerificationFinding): string =>
   `${severity}: ${path}${position === undefined ? '' : ` at byte ${position}`}: ${message}`;
 
-function moreText(report: LogReport): string[] {
+function moreText(report: LogVerificationReport): string[] {
   const listed = report.findings.filter(({ severity }) => severity === 'damage').length;
   const more = report.damages - listed;
   return more > 0 ? [`damage: ${report.directory}: and ${formatCount(more)} more`] : [];
@@ -465,7 +481,7 @@ function showAborted(
 }
 
 const markerIn = ({ header, bytes, error }: StoredBatch): TransactionMarker | undefined =>
-  error === undefined ? markerOf(header, bytes) : undefined;
+  error === undefined ? decodeTransactionMarkerAt(header, bytes) : undefined;
 
 interface BadEnd {
   readonly path: string;
@@ -475,7 +491,7 @@ interface BadEnd {
 
 /** Yields a log's batches from the offset `from` on, and a `BadEnd` for each segment with an unreadable tail. */
 function* batchesOf(disk: Disk, path: string, from: number): Generator<StoredBatch | BadEnd> {
-  const bases = segmentBases(disk, path);
+  const bases = listSegmentBaseOffsets(disk, path);
   const first = Math.max(
     0,
     bases.findLastIndex((base) => base <= from),

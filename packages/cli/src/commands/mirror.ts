@@ -10,8 +10,12 @@ import {
 } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { watchUntilInterrupted } from '../live-display.ts';
-import { mirrorDefinitionFrom, patternList, withDefinitionOptions } from '../mirror/definition.ts';
-import type { DefinitionOptions } from '../mirror/definition.ts';
+import {
+  mirrorDefinitionFrom,
+  patternList,
+  withMirrorDefinitionOptions,
+} from '../mirror/definition.ts';
+import type { MirrorDefinitionFlags } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
 import { PROGRESS_LINE_INTERVAL_MS, progressReporter } from '../moves/following.ts';
 import type { Output } from '../output.ts';
@@ -51,7 +55,7 @@ export function mirrorCommand(host: ProcessHost): Command {
     add(name, description)
       .option('--topics <patterns>', `these topics (default: ${unnamed})`, someTopics)
       .addHelpText('after', PATTERNS);
-  withDefinitionOptions(add('create', 'report what would not carry over, and start to copy'))
+  withMirrorDefinitionOptions(add('create', 'report what would not carry over, and start to copy'))
     .option('--dry-run', 'only report; exit code 1 if something blocks it')
     .addHelpText('after', `${PATTERNS}\n${EXAMPLES}`)
     .action(commandAction(host, create));
@@ -84,7 +88,7 @@ export function mirrorCommand(host: ProcessHost): Command {
     .option('--execute', 'switch; writes pause until the clients connect here')
     .option('--cancel', 'end a switch that has not finished, and thaw the source')
     .action(commandAction(host, switchOver));
-  withDefinitionOptions(
+  withMirrorDefinitionOptions(
     add('rejoin', 'at an old site: follow the new one; only checks, unless --execute is given'),
   )
     .option('--execute', 'save the records that only this site has, remove them, and follow')
@@ -94,7 +98,7 @@ export function mirrorCommand(host: ProcessHost): Command {
     commandAction(host, toggle('pause')),
   );
   add('resume', 'go on copying').action(commandAction(host, toggle('resume')));
-  withDefinitionOptions(add('alter', 'change the given options, and keep the others'))
+  withMirrorDefinitionOptions(add('alter', 'change the given options, and keep the others'))
     .addHelpText('after', `${PATTERNS}\nA list replaces the stored one, and '' clears it.`)
     .action(commandAction(host, alter));
   addForTopics('resync', 'delete topics here, and copy them again', 'the stopped ones').action(
@@ -116,7 +120,7 @@ function someTopics(text: string, before?: readonly string[]): readonly string[]
 async function create(
   context: CommandContext,
   name: string,
-  options: DefinitionOptions,
+  options: MirrorDefinitionFlags,
 ): Promise<void> {
   const { connect, out, host } = context;
   const { parts, warnings } = await mirrorDefinitionFrom(host, options);
@@ -140,7 +144,7 @@ async function create(
 async function alter(
   { connect, out, host }: CommandContext,
   name: string,
-  options: DefinitionOptions,
+  options: MirrorDefinitionFlags,
 ): Promise<void> {
   const { mirrors } = (await connect()).admin;
   const { definition } = await mirrors.status(name);
@@ -255,7 +259,7 @@ async function switchOver(
 async function rejoin(
   context: CommandContext,
   name: string,
-  options: DefinitionOptions,
+  options: MirrorDefinitionFlags,
 ): Promise<void> {
   const { connect, out, host } = context;
   const { mirrors } = (await connect()).admin;
@@ -271,7 +275,7 @@ async function rejoin(
     onProgress: waiting(out, 'mirroring'),
   });
   if (!out.json) out.progressDone();
-  const saved = execute ? view.savedRecordsOf((await mirrors.status(name)).topics) : [];
+  const saved = execute ? view.mirrorSavedRecordsOf((await mirrors.status(name)).topics) : [];
   out.result(
     {
       name,
@@ -281,7 +285,9 @@ async function rejoin(
       saved,
     },
     (shown) =>
-      [view.mirrorPlanText(shown, out.style), ...shown.saved.map(view.savedRecordsText)].join('\n'),
+      [view.mirrorPlanText(shown, out.style), ...shown.saved.map(view.mirrorSavedRecordsText)].join(
+        '\n',
+      ),
   );
   if (plan.blockers.length > 0)
     throw new CommandError('the rejoin is blocked; nothing was changed');
@@ -302,7 +308,9 @@ async function failover(
     onProgress: waiting(out),
   });
   if (!out.json) out.progressDone();
-  out.result({ name, topics: promoted }, (shown) => view.failoverText(shown.topics, out.style));
+  out.result({ name, topics: promoted }, (shown) =>
+    view.mirrorFailoverText(shown.topics, out.style),
+  );
 }
 
 const toggle =

@@ -2,21 +2,21 @@
 import { shellOption } from '@relevo/base/shell-words';
 import type { MqttClient, MqttClientDetails } from '@relevo/client';
 import {
-  MQTT_PAGE_DEFAULT,
+  MQTT_CLIENTS_PER_PAGE_DEFAULT,
   MQTT_PAGE_MAX,
   clientOriginText,
-  totalLag,
+  totalMqttClientLag,
 } from '@relevo/domain/mqtt-clients';
 import { Command } from 'commander';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { formatTable } from '../output.ts';
-import { checkComplete, lagGaps } from '../partial-answers.ts';
+import { checkNoAnswerMissing, missingLagAnswers } from '../partial-answers.ts';
 import type { Style } from '../style.ts';
 import { formatCount, durationText, plural } from '../units.ts';
 
@@ -31,8 +31,8 @@ export function mqttCommand(host: ProcessHost): Command {
     .option(
       '--limit <n>',
       'show at most this many',
-      integerBetween(1, MQTT_PAGE_MAX),
-      MQTT_PAGE_DEFAULT,
+      integerOptionParser(1, MQTT_PAGE_MAX),
+      MQTT_CLIENTS_PER_PAGE_DEFAULT,
     )
     .option('--after <client-id>', 'continue a list after this client')
     .action(commandAction(host, list));
@@ -75,7 +75,7 @@ async function list(
 async function describe({ connect, out }: CommandContext, clientId: string): Promise<void> {
   const client = await (await connect()).admin.mqtt.describe(clientId);
   out.result(client, (shown) => clientText(shown, out.style));
-  checkComplete(lagGaps(client.positions));
+  checkNoAnswerMissing(missingLagAnswers(client.positions));
 }
 
 async function remove({ connect, out }: CommandContext, clientId: string): Promise<void> {
@@ -100,7 +100,7 @@ const clientsTable = (clients: readonly MqttClient[], style: Style): string =>
 
 function clientText(client: MqttClientDetails, style: Style): string {
   const { expirySeconds, subscriptions, positions, missedRecords } = client;
-  const lag = totalLag(client);
+  const lag = totalMqttClientLag(client);
   const lines = [
     client.clientId,
     `  state      ${client.state}`,

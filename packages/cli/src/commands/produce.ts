@@ -4,31 +4,35 @@ import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { deliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
-import { looksLikeSeconds } from '@relevo/http-api/time';
+import { timestampLooksLikeSeconds } from '@relevo/http-api/time';
 import { Command, Option } from 'commander';
 import type { Delivery, Producer } from '@relevo/client';
 import { messageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { REPLACED_STATES, type ReplacedState } from '@relevo/domain/record-ids';
+import { REPLACED_JOB_STATES, type ReplacedState } from '@relevo/domain/record-ids';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { unescapeBytes } from '../escapes.ts';
 import { CommandError, EXIT, asError, usageError, type ExitCode } from '../exit-codes.ts';
-import { InputLines, type ExpectedInput } from '../input-lines.ts';
+import { InputLines, type ExpectedInputContent } from '../input-lines.ts';
 import { indexOfBytes } from '../lines.ts';
 import type { Output } from '../output.ts';
 import { pathOption } from '../path-option.ts';
-import { encodeLine, loadEncoders, withEncodeOptions } from '../record-encoder.ts';
-import type { EncodeOptions, Encoders } from '../record-encoder.ts';
+import {
+  encodeLineWithSchemas,
+  loadSchemaEncoders,
+  withSchemaEncodeOptions,
+} from '../record-encoder.ts';
+import type { SchemaEncodeFlags, RecordSchemaEncoders } from '../record-encoder.ts';
 import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
 import { ProgressTicker } from '../progress.ts';
-import { quantityBetween } from '../quantity-options.ts';
+import { quantityOptionParser } from '../quantity-options.ts';
 import { ReceiptPrinter } from '../receipt-printer.ts';
 import { isoTime, noteParsedTime } from '../time.ts';
 import { bytesText, formatCount, durationText, plural } from '../units.ts';
@@ -45,7 +49,7 @@ type Compression = (typeof COMPRESSIONS)[number];
 const ACKS = ['all', 'leader', 'none'] as const;
 type Acks = (typeof ACKS)[number];
 
-interface ProduceOptions extends EncodeOptions {
+interface ProduceOptions extends SchemaEncodeFlags {
   readonly file?: string;
   readonly format: 'lines' | 'json';
   readonly input?: 'text' | 'binary';
@@ -65,7 +69,7 @@ interface ProduceOptions extends EncodeOptions {
 
 export function produceCommand(host: ProcessHost): Command {
   return withClusterOptions(
-    withEncodeOptions(new Command('produce'))
+    withSchemaEncodeOptions(new Command('produce'))
       .description(
         'Write each line of a file or of stdin as a record. The LF at the end of a line is removed; ' +
           'all other bytes are kept, unless the input is text (see --input). With --format json, each line is a record as "consume --json" prints it.',
@@ -88,7 +92,11 @@ export function produceCommand(host: ProcessHost): Command {
         ).choices(['text', 'binary']),
       )
       .option('-K, --key-separator <text>', 'text between key and value (\\t, \\x00 … work)')
-      .option('-p, --partition <n>', 'write to this partition only', integerBetween(0, 2 ** 31 - 1))
+      .option(
+        '-p, --partition <n>',
+        'write to this partition only',
+        integerOptionParser(0, 2 ** 31 - 1),
+      )
       .option('--same-partitions', 'with --format json: write to the partitions given in the input')
       .option('-H, --header <key=value>', 'header for every record; may be repeated', header, [])
       .option(
@@ -108,7 +116,7 @@ export function produceCommand(host: ProcessHost): Command {
       .option(
         '--linger <ms>',
         'how long a batch waits for more records (default: until earlier ones are acknowledged, at most 15; 5 with --acks none)',
-        quantityBetween(0, 60_000, 'ms'),
+        quantityOptionParser(0, 60_000, 'ms'),
       )
       .option(
         '--id <id>',
@@ -162,7 +170,7 @@ async function produce(
   topic: string,
   given: ProduceOptions,
 ): Promise<ExitCode> {
-  const encoders = await loadEncoders(context, topic, given);
+  const encoders = await loadSchemaEncoders(context, topic, given);
   const options = {
     ...(encoders.size > 0 && { input: 'text' as const }),
     ...given,
@@ -281,7 +289,11 @@ function delayed(out: Output, parse: RecordParser, when: string | undefined): Re
 }
 
 /** Returns a function that parses an input line into a record. It gives undefined for a skipped blank line. */
-function recordParser(topic: string, options: ProduceOptions, encoders: Encoders): RecordParser {
+function recordParser(
+  topic: string,
+  options: ProduceOptions,
+  encoders: RecordSchemaEncoders,
+): RecordParser {
   const { partition, header: added } = options;
   const separator = separatorOf(options.keySeparator);
   if (options.format === 'lines') {
@@ -296,7 +308,7 @@ function recordParser(topic: string, options: ProduceOptions, encoders: Encoders
           : isBlank(line) && indexOfBytes(line, separator) < 0
       )
         ? undefined
-        : encodeLine(
+        : encodeLineWithSchemas(
             { ...common, ...splitKeyAndValue(line, separator, lineNumber) },
             encoders,
             lineNumber,
@@ -309,7 +321,7 @@ function recordParser(topic: string, options: ProduceOptions, encoders: Encoders
   return (line, lineNumber) => {
     const given = parseRecordJson(line, lineNumber, toEncode);
     if (given === undefined) return undefined;
-    const record = encodeLine(given, encoders, lineNumber);
+    const record = encodeLineWithSchemas(given, encoders, lineNumber);
     const to = options.samePartitions === true ? record.partition : partition;
     return {
       topic,
@@ -325,7 +337,7 @@ function recordParser(topic: string, options: ProduceOptions, encoders: Encoders
 const isBlank = (line: Uint8Array): boolean =>
   line.every((byte) => byte === 0x20 || byte === 0x09 || byte === 0x0d);
 
-const expectedOf = ({ input, format, keySeparator }: ProduceOptions): ExpectedInput =>
+const expectedOf = ({ input, format, keySeparator }: ProduceOptions): ExpectedInputContent =>
   input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
 
 /** Parses a small file up front, so that nothing is sent if a line is invalid. I/O errors are ignored here. */
@@ -379,7 +391,7 @@ function inputWarner(
       if (early !== undefined) out.note(`warning: line ${input.lines}: ${early}`);
     }
     const timestamp = Number(record?.timestamp ?? 0);
-    if (hasSeenSeconds || !looksLikeSeconds(timestamp)) return;
+    if (hasSeenSeconds || !timestampLooksLikeSeconds(timestamp)) return;
     hasSeenSeconds = true;
     out.note(
       `warning: line ${input.lines}: timestamp ${timestamp} looks like seconds, but timestamps are in milliseconds: it ` +
@@ -502,7 +514,7 @@ function report(
     `${formatCount(rate)} records/s` +
     (repeats === 0 ? '' : `; ${plural(repeats, 'repeat')} left out`) +
     (cancelled === 0 ? '' : `, ${formatCount(cancelled)} of a cancelled job`) +
-    REPLACED_STATES.filter((state) => replaced[state] > 0)
+    REPLACED_JOB_STATES.filter((state) => replaced[state] > 0)
       .map((state) => `; replaced ${plural(replaced[state], `${state} job`)}`)
       .join('');
   // With --receipts, the summary goes to stderr, so that stdout has only receipts.

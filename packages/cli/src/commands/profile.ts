@@ -19,11 +19,11 @@ import {
   profilesFile,
   readProfiles,
   parseSettingValue,
-  withoutSecrets,
+  profileWithoutSecrets,
   writeProfiles,
   type Profile,
 } from '../profiles.ts';
-import { FILE_SETTINGS, isCredentialOption } from '../security/credential-options.ts';
+import { CREDENTIAL_FILE_FLAGS, isCredentialOption } from '../security/credential-options.ts';
 import { passwordFromStdin } from '../security/secret-input.ts';
 
 /** Loads all CLI commands, so that a profile's settings can be validated against their options. */
@@ -100,7 +100,7 @@ function overrides({ env }: ProcessHost, current: string | undefined): readonly 
 function list(context: CommandContext): void {
   const { current, profiles: kept } = readProfiles(context.host.env);
   const profiles = Object.fromEntries(
-    Object.entries(kept).map(([name, settings]) => [name, withoutSecrets(settings)]),
+    Object.entries(kept).map(([name, settings]) => [name, profileWithoutSecrets(settings)]),
   );
   const names = Object.keys(profiles).toSorted();
   context.out.result({ current: current ?? null, profiles }, () =>
@@ -147,14 +147,14 @@ async function set(
       settings.set(key, await passwordFromStdin(context.host));
     } else {
       checkSetting(tree, key, value);
-      const isFile = FILE_SETTINGS.some((one) => one === key);
+      const isFile = CREDENTIAL_FILE_FLAGS.some((one) => one === key);
       settings.set(key, isFile ? resolve(pathOption(value, env)) : value);
       if (key === 'password-file') settings.delete('password');
     }
   }
   const changed = Object.fromEntries(settings);
   writeProfiles(env, { current, profiles: { ...profiles, [name]: changed } });
-  context.out.result({ name, settings: withoutSecrets(changed) }, () => {
+  context.out.result({ name, settings: profileWithoutSecrets(changed) }, () => {
     const hint =
       current === name
         ? ''

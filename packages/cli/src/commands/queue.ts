@@ -2,10 +2,10 @@
 import { escapeControlCharactersDeep } from '@relevo/base/printable';
 import { Command, Option } from 'commander';
 import { RelevoError, type Admin, type JobName, type JobReceipt } from '@relevo/client';
-import { LISTED_STATES } from '@relevo/domain/queue-headers';
-import type { ListedState } from '@relevo/domain/queue-headers';
-import { jsonWithRaw } from '@relevo/http-api/json-text';
-import { commandAction, integerBetween, withClusterOptions } from '../context.ts';
+import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
+import type { ListableJobState } from '@relevo/domain/queue-headers';
+import { stringifyWithRawJson } from '@relevo/http-api/json-text';
+import { commandAction, integerOptionParser, withClusterOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { EXIT, usageError } from '../exit-codes.ts';
 import type { ExitCode } from '../exit-codes.ts';
@@ -13,17 +13,22 @@ import { groupStateText } from '../group/group-view.ts';
 import { describeEach, showOrWatch, withWatchOptions } from '../group/overview.ts';
 import type { WatchOptions } from '../group/overview.ts';
 import {
-  checkedReset,
-  noteResetTime,
-  showReset,
-  withResetOptions,
+  resetOffsetsAfterDryRun,
+  noteOffsetResetTime,
+  printOffsetResets,
+  withOffsetResetOptions,
 } from '../group/reset-command.ts';
-import type { ResetOptions } from '../group/reset-command.ts';
+import type { OffsetResetFlags } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
 import { formatTable } from '../output.ts';
-import { brokerGaps, checkComplete, emptyListText, lagGaps } from '../partial-answers.ts';
-import { withDeadLetters } from '../queue/dead-letter-count.ts';
-import type { CountedQueue } from '../queue/dead-letter-count.ts';
+import {
+  missingBrokerAnswers,
+  checkNoAnswerMissing,
+  emptyListText,
+  missingLagAnswers,
+} from '../partial-answers.ts';
+import { withDeadLetterCount } from '../queue/dead-letter-count.ts';
+import type { QueueWithDeadLetterCount } from '../queue/dead-letter-count.ts';
 import {
   jobJson,
   jobText,
@@ -32,14 +37,18 @@ import {
   queueJson,
   queueLagTable,
   queueText,
-  settingsTable,
+  queueSettingsTable,
 } from '../queue/queue-view.ts';
-import { RecordDecoder, withDecodeOptions, type DecodeOptions } from '../record-decoder.ts';
+import {
+  RecordDecoder,
+  withSchemaDecodeOptions,
+  type SchemaDecodeFlags,
+} from '../record-decoder.ts';
 import { recordJson } from '../record-json.ts';
 import { applyWithRetentionWarnings } from '../retention-warnings.ts';
 import { collectOptionValues, settingParser } from '../setting-options.ts';
 import type { Settings } from '../setting-options.ts';
-import { checkAndRunSteps } from '../steps.ts';
+import { precheckAndRunCommandSteps } from '../steps.ts';
 import { ignoreErrorCode } from '../streams/application.ts';
 import { plural } from '../units.ts';
 
@@ -53,8 +62,8 @@ export function queueCommand(host: ProcessHost): Command {
     queue.command(usage).description(description);
   const addForJob = (name: string, description: string): Command =>
     add(`${name} <queue> <topic>`, description)
-      .argument('[partition]', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
-      .argument('[offset]', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
+      .argument('[partition]', 'partition of the job', integerOptionParser(0, 2 ** 31 - 1))
+      .argument('[offset]', 'offset of the job', integerOptionParser(0, Number.MAX_SAFE_INTEGER))
       .option('--job-id <name>', 'the name of the job, in place of partition and offset');
   add('list', 'list the queues').action(commandAction(host, listQueues));
   add('describe <queue...>', 'show workers, partitions and settings').action(
@@ -63,15 +72,17 @@ export function queueCommand(host: ProcessHost): Command {
   withWatchOptions(
     add('lag [queue...]', 'show how many jobs are unfinished or dead; without names: all queues'),
   ).action(commandAction(host, showLag));
-  withDecodeOptions(
+  withSchemaDecodeOptions(
     add(
       'peek <queue>',
       'show the first unfinished jobs, or those in one state, without taking them',
     ),
   )
     .option('--topic <topic>', 'only jobs of this topic')
-    .addOption(new Option('--state <state>', 'only jobs in this state').choices(LISTED_STATES))
-    .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 10)
+    .addOption(
+      new Option('--state <state>', 'only jobs in this state').choices(LISTABLE_JOB_STATES),
+    )
+    .option('-n, --max <n>', 'show at most this many jobs', integerOptionParser(1, 1000), 10)
     .action(commandAction(host, peek));
   addForJob('job', 'show state, progress and result of one job')
     .option(
@@ -83,8 +94,13 @@ export function queueCommand(host: ProcessHost): Command {
     commandAction(host, cancelJob),
   );
   add('failed <queue>', 'list the jobs that have failed for good, with their errors, newest first')
-    .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 100)
-    .option('--skip <n>', 'leave out this many of the newest', integerBetween(0, 2 ** 31 - 1), 0)
+    .option('-n, --max <n>', 'show at most this many jobs', integerOptionParser(1, 1000), 100)
+    .option(
+      '--skip <n>',
+      'leave out this many of the newest',
+      integerOptionParser(0, 2 ** 31 - 1),
+      0,
+    )
     .action(commandAction(host, listFailed));
   addForJob('retry', 'run one failed job again; a repeat makes no second copy').action(
     commandAction(host, retryJob),
@@ -97,7 +113,7 @@ export function queueCommand(host: ProcessHost): Command {
     .option(
       '-n, --max <n>',
       'send back at most this many jobs',
-      integerBetween(1, Number.MAX_SAFE_INTEGER),
+      integerOptionParser(1, Number.MAX_SAFE_INTEGER),
     )
     .option(
       '--to <topic>',
@@ -125,7 +141,7 @@ export function queueCommand(host: ProcessHost): Command {
       [],
     )
     .action(commandAction(host, alter));
-  withResetOptions(
+  withOffsetResetOptions(
     add(
       'reset <queue>',
       'move the start of a queue without workers, and forget attempts, delays and results. Only shows what would change, unless --execute is given',
@@ -140,7 +156,7 @@ export function queueCommand(host: ProcessHost): Command {
 
 async function listQueues({ connect, out }: CommandContext): Promise<void> {
   const { groups, missingBrokers } = await (await connect()).admin.queues.list();
-  const gaps = brokerGaps(missingBrokers);
+  const gaps = missingBrokerAnswers(missingBrokers);
   const rows = groups.map(({ group, state, members }) => [
     group,
     groupStateText(state, out.style),
@@ -151,11 +167,13 @@ async function listQueues({ connect, out }: CommandContext): Promise<void> {
       ? emptyListText('no queues yet; workers create them', gaps)
       : formatTable(['queue', 'state', 'workers'], rows, out.style),
   );
-  checkComplete(gaps);
+  checkNoAnswerMissing(gaps);
 }
 
-const describeAll = (admin: Admin, names: readonly string[]): Promise<CountedQueue[]> =>
-  describeEach(names, async (name) => withDeadLetters(admin, await admin.queues.describe(name)));
+const describeAll = (admin: Admin, names: readonly string[]): Promise<QueueWithDeadLetterCount[]> =>
+  describeEach(names, async (name) =>
+    withDeadLetterCount(admin, await admin.queues.describe(name)),
+  );
 
 async function describeQueues(
   { connect, out }: CommandContext,
@@ -167,7 +185,7 @@ async function describeQueues(
       .map((queue) => queueText(queue, out.style))
       .join('\n\n'),
   );
-  checkComplete(lagGaps(queues.flatMap(({ partitions }) => partitions)));
+  checkNoAnswerMissing(missingLagAnswers(queues.flatMap(({ partitions }) => partitions)));
 }
 
 async function showLag(
@@ -181,8 +199,8 @@ async function showLag(
     const listed = names.length > 0 ? undefined : await admin.queues.list();
     const queues = await describeAll(admin, listed?.groups.map(({ group }) => group) ?? names);
     const gaps = [
-      ...brokerGaps(listed?.missingBrokers ?? []),
-      ...lagGaps(queues.flatMap(({ partitions }) => partitions)),
+      ...missingBrokerAnswers(listed?.missingBrokers ?? []),
+      ...missingLagAnswers(queues.flatMap(({ partitions }) => partitions)),
     ];
     const lags = queues.map(queueLagOf);
     if (out.json) return { text: JSON.stringify(lags), gaps };
@@ -200,7 +218,7 @@ async function peek(
     state,
     max: limit,
     ...options
-  }: { topic?: string; state?: ListedState; max: number } & DecodeOptions,
+  }: { topic?: string; state?: ListableJobState; max: number } & SchemaDecodeFlags,
 ): Promise<void> {
   const { connect, out, signal } = context;
   const { admin } = await connect();
@@ -213,7 +231,9 @@ async function peek(
   const decoder = new RecordDecoder(context, options);
   const jobs = stored.map(await decoder.load(stored));
   if (out.json)
-    out.verbatimLine(jsonWithRaw(jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) }))));
+    out.verbatimLine(
+      stringifyWithRawJson(jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) }))),
+    );
   else
     out.verbatimLine(
       jobs.length === 0 ? `no ${state ?? 'unfinished'} jobs` : jobsTable(jobs, out.style),
@@ -348,7 +368,7 @@ const forEach =
   (verb: 'pause' | 'resume' | 'delete') =>
   async ({ connect, out }: CommandContext, groups: readonly string[]): Promise<void> => {
     const { admin } = await connect();
-    await checkAndRunSteps(
+    await precheckAndRunCommandSteps(
       [...new Set(groups)].map((group) => ({
         target: `queue ${group}`,
         check: async () => {
@@ -382,20 +402,20 @@ async function alter(
       (await queues.describe(group).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND')))?.settings ?? [],
     apply: () => queues.alter({ group, set, unset }),
   });
-  out.result({ group, settings }, () => settingsTable(settings, out.style));
+  out.result({ group, settings }, () => queueSettingsTable(settings, out.style));
   for (const { warning } of settings) if (warning) out.note(`warning: ${warning}`);
 }
 
 async function reset(
   { connect, out }: CommandContext,
   group: string,
-  { topic: topics = [], execute = false, ...target }: ResetOptions,
+  { topic: topics = [], execute = false, ...target }: OffsetResetFlags,
 ): Promise<ExitCode> {
   const to = resetPosition(target, Date.now());
-  noteResetTime(out, target, to);
+  noteOffsetResetTime(out, target, to);
   const { queues } = (await connect()).admin;
-  const offsets = await checkedReset({ group, to, topics, execute }, (request) =>
+  const offsets = await resetOffsetsAfterDryRun({ group, to, topics, execute }, (request) =>
     queues.reset(request),
   );
-  return showReset(out, [{ group, offsets }], execute);
+  return printOffsetResets(out, [{ group, offsets }], execute);
 }

@@ -8,7 +8,7 @@ import {
   type ProcessHost,
 } from '../context.ts';
 import { formatTable } from '../output.ts';
-import { trackAffectedQueues, withAffectedQueues } from '../security/affected-queues.ts';
+import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import { plural } from '../units.ts';
 
 export function roleCommand(host: ProcessHost): Command {
@@ -61,20 +61,23 @@ async function remove(
   );
   if (stranger !== undefined)
     throw notFound(`"${stranger}" is not in role "${role}", so nobody was removed`);
-  const affected = await trackAffectedQueues(security);
+  const affected = await trackDeadLetterAclChanges(security);
   await security.alterRole({ role, remove: removed });
   out.result({ role, removed, queues: await affected() }, (shown) =>
-    withAffectedQueues(`removed ${shown.removed.join(', ')} from role ${shown.role}`, shown.queues),
+    withDeadLetterAclLines(
+      `removed ${shown.removed.join(', ')} from role ${shown.role}`,
+      shown.queues,
+    ),
   );
 }
 
 async function deleteRole({ out, connect }: CommandContext, role: string): Promise<void> {
   const { security } = (await connect()).admin;
-  const affected = await trackAffectedQueues(security);
+  const affected = await trackDeadLetterAclChanges(security);
   const { members, rules } = await security.deleteRole({ role });
   if (members.length + rules.length === 0) throw notFound(`there is no role "${role}"`);
   out.result({ role, deleted: true, queues: await affected() }, (shown) =>
-    withAffectedQueues(
+    withDeadLetterAclLines(
       `deleted role ${shown.role}: ${plural(members.length, 'member')}, ${plural(rules.length, 'rule')}`,
       shown.queues,
     ),

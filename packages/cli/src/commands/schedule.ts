@@ -1,6 +1,6 @@
 /** `relevo schedule`: when schedules tick next, and why one cannot write. */
 import { RelevoError } from '@relevo/client';
-import { timingText } from '@relevo/domain/schedules';
+import { scheduleTimingText } from '@relevo/domain/schedules';
 import { Command } from 'commander';
 import {
   commandAction,
@@ -35,7 +35,7 @@ async function list({ connect, out }: CommandContext, topic: string | undefined)
     const rows = schedules.map((one) => [
       one.topic,
       one.name,
-      timingText(one),
+      scheduleTimingText(one),
       isoTime(one.nextMs),
       one.catchUp,
       one.owner,

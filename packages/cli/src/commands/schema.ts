@@ -1,22 +1,22 @@
 /** `relevo schema`: manages the schema registry. The schema parsers are loaded only when needed. */
 import type { SchemaQuery } from '@relevo/client';
-import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
+import { schemaContextOfSubject, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import { Command, Option } from 'commander';
-import { commandAction, integerBetween, withClusterOptions } from '../context.ts';
+import { commandAction, integerOptionParser, withClusterOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
-import { brokerGaps, checkComplete } from '../partial-answers.ts';
+import { missingBrokerAnswers, checkNoAnswerMissing } from '../partial-answers.ts';
 import { checkSchemas, registerSchemas } from '../schema/check.ts';
-import { importRegistry } from '../schema/import.ts';
+import { importSchemaRegistry } from '../schema/import.ts';
 import { writeSchemaTypes } from '../schema/types.ts';
-import { parseChoice, collectNames } from '../security/rule-options.ts';
+import { parseChoice, collectRepeatedNameOption } from '../security/rule-options.ts';
 import { isoTime } from '../time.ts';
 
 const SETTINGS = ['compatibility', 'mode', 'normalize'] as const;
-const positive = integerBetween(1, 2 ** 31 - 1);
+const positive = integerOptionParser(1, 2 ** 31 - 1);
 
 export function schemaCommand(host: ProcessHost): Command {
   const schema = new Command('schema').description(
@@ -80,15 +80,15 @@ export function schemaCommand(host: ProcessHost): Command {
     .option(
       '--subject <pattern>',
       "only this subject, or all like 'shop.*'; may be repeated",
-      collectNames,
+      collectRepeatedNameOption,
     )
-    .option('--exclude <pattern>', 'not these subjects; may be repeated', collectNames)
+    .option('--exclude <pattern>', 'not these subjects; may be repeated', collectRepeatedNameOption)
     .option(
       '--skip-unsupported',
       'go on without the contexts and settings that Relevo does not have',
     )
     .option('--dry-run', 'only look for clashes, and count')
-    .action(commandAction(host, importRegistry));
+    .action(commandAction(host, importSchemaRegistry));
   schema.commands.forEach(withClusterOptions);
   return schema;
 }
@@ -110,7 +110,7 @@ const withFiles = (command: Command): Command =>
     .option(
       '--reference <name=subject>',
       'an import or named type, and its subject or subject@version; may be repeated',
-      collectNames,
+      collectRepeatedNameOption,
     )
     .option('--records', "also read the topic's records with the new schema")
     .option('--existing', 'do not let a new subject pass, as a mistyped topic would')
@@ -174,7 +174,7 @@ async function show(
   const name = unqualifiedSubject(id);
   let query: SchemaQuery = {
     ...(/^\d+$/.test(name) ? { id: Number(name) } : { guid: name }),
-    preferredSubject: contextOf(id),
+    preferredSubject: schemaContextOfSubject(id),
   };
   if (subject !== undefined)
     query = { subject, ...(version !== undefined && { version, deleted: true }) };
@@ -252,5 +252,5 @@ async function violations({ connect, out }: CommandContext, topic: string): Prom
           out.style,
         ),
   );
-  checkComplete(brokerGaps(found.missingBrokers));
+  checkNoAnswerMissing(missingBrokerAnswers(found.missingBrokers));
 }

@@ -5,34 +5,38 @@ import type { DescribedCluster, ListedTopic } from '@relevo/client';
 import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/node/config/client-protocols';
 import { ZONES_MAX } from '@relevo/node/config/local-zones';
 import { Command } from 'commander';
-import { partitionsLine, quorumLine } from '../cluster-view.ts';
+import { partitionHealthLine, quorumLine } from '../cluster-view.ts';
 import { pathOption } from '../path-option.ts';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { runningBrokers, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
 import { planObjectStore, writeObjectStoreSettings } from '../local-cluster/archive-store.ts';
-import { consoleLines } from '../local-cluster/http-port.ts';
+import { webConsoleUrlLines } from '../local-cluster/http-port.ts';
 import {
-  BROKERS_DEFAULT,
+  LOCAL_BROKER_COUNT_DEFAULT,
   BROKERS_MAX,
   PORT_DEFAULT,
   brokersAddedAfter,
   readBrokerConfig,
   localConnectionOptions,
-  planLayout,
-  refuseDataElsewhere,
+  planLocalCluster,
+  refuseDataDirOutsideCluster,
   removePidFile,
-  writeLayout,
+  writeLocalClusterFiles,
   type LocalBroker,
   type LocalCluster,
-  type PlannedCluster,
+  type PlannedLocalCluster,
 } from '../local-cluster/layout.ts';
-import { joinedText, reportBrokerExit, untilJoined } from '../local-cluster/membership.ts';
+import {
+  addedBrokersMessage,
+  reportBrokerExit,
+  untilAddedBrokersReady,
+} from '../local-cluster/membership.ts';
 import { MQTT_PORT_DEFAULT, type MqttOptions } from '../local-cluster/mqtt-ports.ts';
 import { BrokerProcess } from '../local-cluster/processes.ts';
 import { formatTable } from '../output.ts';
@@ -74,20 +78,20 @@ export function startCommand(host: ProcessHost): Command {
     )
     .option(
       '--brokers <n>',
-      `number of brokers (default: ${BROKERS_DEFAULT}); more than the cluster has: adds brokers, also while it runs`,
-      integerBetween(1, BROKERS_MAX),
+      `number of brokers (default: ${LOCAL_BROKER_COUNT_DEFAULT}); more than the cluster has: adds brokers, also while it runs`,
+      integerOptionParser(1, BROKERS_MAX),
     )
     .option(
       '--zones <n>',
       'for a new cluster: spread the brokers over the zones a, b, c, …, and let clients read in their own',
-      integerBetween(2, ZONES_MAX),
+      integerOptionParser(2, ZONES_MAX),
     )
     .option('--data <dir>', 'data directory', 'data')
     .option(
       '--port <p>',
       'gRPC port of the first broker, for a new cluster; Kafka clients use the port before it, HTTP the ' +
         `next one, and each further broker's ports are 10 higher (default: ${PORT_DEFAULT})`,
-      integerBetween(2, 65_535 - BROKERS_MAX * 10),
+      integerOptionParser(2, 65_535 - BROKERS_MAX * 10),
     )
     .option(
       '--secure',
@@ -97,7 +101,7 @@ export function startCommand(host: ProcessHost): Command {
     .option(
       '--mqtt-port <p>',
       `MQTT port of the first broker, and the next ones for the others; implies --mqtt (default: ${MQTT_PORT_DEFAULT})`,
-      integerBetween(1, 65_536 - BROKERS_MAX),
+      integerOptionParser(1, 65_536 - BROKERS_MAX),
     )
     .option(
       '--archive [store]',
@@ -111,7 +115,7 @@ export function startCommand(host: ProcessHost): Command {
 async function start(context: CommandContext, options: StartOptions): Promise<ExitCode> {
   const startedMs = performance.now();
   context.host.runAsService?.();
-  const cluster = planLayout({
+  const cluster = planLocalCluster({
     directory: pathOption(options.data, context.host.env),
     brokers: options.brokers,
     zones: options.zones,
@@ -121,18 +125,22 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     fresh: options.fresh === true,
     secure: options.secure === true,
   });
-  refuseDataElsewhere(cluster, context.host.env);
+  refuseDataDirOutsideCluster(cluster, context.host.env);
   const { runBy, added } = cluster;
   const starting = runBy === undefined ? cluster.brokers : added;
   await refuseTakenAddresses({ ...cluster, brokers: starting }, cluster.isNew);
   const store = await planObjectStore(context, cluster, options.archive);
-  writeLayout(cluster, context.host.env, () => store && writeObjectStoreSettings(cluster, store));
+  writeLocalClusterFiles(
+    cluster,
+    context.host.env,
+    () => store && writeObjectStoreSettings(cluster, store),
+  );
   if (cluster.foreignFiles.length > 0)
     context.out.note(
       `--fresh left what Relevo has not written: ${cluster.foreignFiles.join(', ')}`,
     );
   if (runBy !== undefined) {
-    await untilJoined(context, cluster, READY_TIMEOUT_MS);
+    await untilAddedBrokersReady(context, cluster, READY_TIMEOUT_MS);
     return EXIT.ok;
   }
   const launch = (broker: LocalBroker): BrokerProcess =>
@@ -192,7 +200,7 @@ async function allOurs(cluster: LocalCluster, processes: readonly BrokerProcess[
 /** Prints what is running and what to do next. */
 async function welcome(
   context: CommandContext,
-  cluster: PlannedCluster,
+  cluster: PlannedLocalCluster,
   readyMs: number,
 ): Promise<void> {
   const { Relevo } = await import('@relevo/client');
@@ -211,7 +219,7 @@ async function welcome(
 }
 
 function welcomeText(
-  cluster: PlannedCluster,
+  cluster: PlannedLocalCluster,
   description: DescribedCluster,
   topics: readonly ListedTopic[],
   readyMs: number,
@@ -253,10 +261,10 @@ function welcomeText(
     ),
     '',
     quorumLine(description),
-    partitionsLine(description),
+    partitionHealthLine(description),
     ...(topics.length === 0 ? [] : ['', topicsTable(topics, connection)]),
     '',
-    ...(cluster.added.length === 0 ? [] : [joinedText(cluster), '']),
+    ...(cluster.added.length === 0 ? [] : [addedBrokersMessage(cluster), '']),
     'Next, in another terminal:',
     ...(cluster.secure ? [`  ${cluster.secure.exportLine()}`] : []),
     ...(hasTopic ? [] : [`  npx relevo topic create ${topic} --partitions 6 ${connection}`]),
@@ -266,7 +274,7 @@ function welcomeText(
     ...ifZones(`  npx relevo doctor ${connection}`),
     '',
     ...(cluster.secure?.instructions(cluster.brokers[0]?.grpc ?? '') ?? []),
-    ...consoleLines(cluster, env),
+    ...webConsoleUrlLines(cluster, env),
     ...shown.map((protocol) => protocolLine(cluster, protocol)),
     ...(store ? [`Restore points are kept in ${store}: npx relevo backup list ${connection}`] : []),
     'Ctrl-C stops the cluster. The data is kept for the next start.',

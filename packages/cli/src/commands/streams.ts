@@ -2,7 +2,7 @@
 import { readTopology } from '@relevo/client/internal';
 import {
   TOPOLOGY_SUFFIX,
-  applicationIds,
+  streamApplicationIds,
   mermaidFlowchartOf,
 } from '@relevo/domain/stream-topology';
 import { Command, Option } from 'commander';
@@ -14,20 +14,20 @@ import {
 } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { describeEach } from '../group/overview.ts';
-import { checkComplete, groupLagGaps } from '../partial-answers.ts';
-import { checkAndRunSteps, type CheckedStep } from '../steps.ts';
+import { checkNoAnswerMissing, missingGroupLagAnswers } from '../partial-answers.ts';
+import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
 import {
-  checkApplicationExists,
-  describeApplicationGroup,
+  checkStreamsAppExists,
+  describeStreamsAppGroup,
   ignoreErrorCode,
   internalTopicsOf,
   topicNames,
 } from '../streams/application.ts';
 import {
-  applicationDescriptionOf,
-  applicationText,
-  applicationsTable,
-  applicationSummaryOf,
+  streamsAppDescriptionOf,
+  streamsAppText,
+  streamsAppsTable,
+  streamsAppSummaryOf,
 } from '../streams/application-view.ts';
 import { plural } from '../units.ts';
 
@@ -65,15 +65,15 @@ export function streamsCommand(host: ProcessHost): Command {
 
 async function list({ connect, out }: CommandContext): Promise<void> {
   const { admin } = await connect();
-  const ids = applicationIds(await topicNames(admin));
-  const groups = await describeEach(ids, (id) => describeApplicationGroup(admin, id));
-  const summaries = ids.map((id, at) => applicationSummaryOf(id, groups[at]));
+  const ids = streamApplicationIds(await topicNames(admin));
+  const groups = await describeEach(ids, (id) => describeStreamsAppGroup(admin, id));
+  const summaries = ids.map((id, at) => streamsAppSummaryOf(id, groups[at]));
   out.result(summaries, (shown) =>
     shown.length === 0
       ? 'no stream applications yet; one appears when it first runs'
-      : applicationsTable(shown, out.style),
+      : streamsAppsTable(shown, out.style),
   );
-  checkComplete(groupLagGaps(groups));
+  checkNoAnswerMissing(missingGroupLagAnswers(groups));
 }
 
 async function describe(
@@ -82,17 +82,17 @@ async function describe(
   { mermaid }: { mermaid?: boolean },
 ): Promise<void> {
   const relevo = await connect();
-  checkApplicationExists(id, await topicNames(relevo.admin));
+  checkStreamsAppExists(id, await topicNames(relevo.admin));
   const topology = await readTopology(relevo, id);
   if (topology === undefined)
     throw new CommandError(
       `"${id}" has not stored its topology yet; if it does not start, see its log`,
     );
-  const group = await describeApplicationGroup(relevo.admin, id);
-  out.result(applicationDescriptionOf(id, topology, group), (shown) =>
-    mermaid === true ? mermaidFlowchartOf(topology.steps) : applicationText(shown, out.style),
+  const group = await describeStreamsAppGroup(relevo.admin, id);
+  out.result(streamsAppDescriptionOf(id, topology, group), (shown) =>
+    mermaid === true ? mermaidFlowchartOf(topology.steps) : streamsAppText(shown, out.style),
   );
-  if (mermaid !== true) checkComplete(groupLagGaps([group]));
+  if (mermaid !== true) checkNoAnswerMissing(missingGroupLagAnswers([group]));
 }
 
 async function reset(
@@ -103,17 +103,17 @@ async function reset(
   const relevo = await connect();
   const { admin } = relevo;
   const existing = await topicNames(admin);
-  checkApplicationExists(id, existing);
+  checkStreamsAppExists(id, existing);
   const topology = await readTopology(relevo, id).catch(ignoreErrorCode('SERIALIZATION_FAILED'));
   const { own, lookalikes } = internalTopicsOf(id, topology, existing);
-  const group = await describeApplicationGroup(admin, id);
+  const group = await describeStreamsAppGroup(admin, id);
   if (group !== undefined && group.members.length > 0) {
     throw new CommandError(
       `"${id}" has ${plural(group.members.length, 'running instance')}; stop the application first. "relevo group describe ${id}" shows where it runs`,
     );
   }
   if (execute) {
-    const deletion = (topic: string): CheckedStep => ({
+    const deletion = (topic: string): PrecheckedCommandStep => ({
       target: `topic ${topic}`,
       run: () => admin.deleteTopic(topic).catch(ignoreErrorCode('UNKNOWN_TOPIC_OR_PARTITION')),
     });
@@ -122,7 +122,7 @@ async function reset(
     const all = internalTopicsOf(id, topology, topology?.internalTopics ?? existing).own;
     // Delete the stored topology last. While it names a deleted topic, the application refuses to
     // start, so it cannot run on partly deleted state.
-    await checkAndRunSteps([
+    await precheckAndRunCommandSteps([
       ...all.map(deletion),
       {
         target: `group ${id}`,

@@ -4,7 +4,7 @@ import { RelevoError, type TopicPoints } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { formatTable } from '../output.ts';
-import { checkAndRunSteps } from '../steps.ts';
+import { precheckAndRunCommandSteps } from '../steps.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { plural } from '../units.ts';
 
@@ -31,7 +31,7 @@ export async function deleteTopics(
       (shown) => `deleted topic ${topic}${backupsText(context, topic, shown.backups)}`,
     );
   };
-  await checkAndRunSteps(
+  await precheckAndRunCommandSteps(
     topics.map((topic) => ({
       target: `topic ${topic}`,
       check: () => admin.describeTopic(topic),

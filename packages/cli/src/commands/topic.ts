@@ -1,21 +1,26 @@
 /** `relevo topic`: create, list, describe, offsets, alter, delete-records, delete, restore, purge. */
 import { Command } from 'commander';
 import { RelevoError, type Admin, type DescribedTopic } from '@relevo/client';
-import { archiveText } from '../backup/backup-view.ts';
+import { topicArchiveText } from '../backup/backup-view.ts';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { waitForMoves, throttleOf, withMoveOptions, type MoveOptions } from '../moves/following.ts';
+import {
+  waitForMoves,
+  throttleOf,
+  withReplicaMoveOptions,
+  type ReplicaMoveFlags,
+} from '../moves/following.ts';
 import { movePlanText } from '../moves/moves-view.ts';
 import { formatTable } from '../output.ts';
-import { applyWithRetentionWarnings, noteRetention } from '../retention-warnings.ts';
+import { applyWithRetentionWarnings, printParsedRetention } from '../retention-warnings.ts';
 import { collectOptionValues, settingParser, type Settings } from '../setting-options.ts';
-import { checkAndRunSteps, type CheckedStep } from '../steps.ts';
+import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
 import {
   retainedRecordsText,
   offsetsText,
@@ -43,11 +48,15 @@ export function topicCommand(host: ProcessHost): Command {
     topic
       .command('create <topic>')
       .description('create a topic')
-      .option('-p, --partitions <n>', 'number of partitions', integerBetween(1, PARTITIONS_MAX))
+      .option(
+        '-p, --partitions <n>',
+        'number of partitions',
+        integerOptionParser(1, PARTITIONS_MAX),
+      )
       .option(
         '-r, --replication-factor <n>',
         'replicas of each partition',
-        integerBetween(1, REPLICATION_FACTOR_MAX),
+        integerOptionParser(1, REPLICATION_FACTOR_MAX),
       )
       .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
       .option('--if-not-exists', 'do nothing if the topic exists')
@@ -73,14 +82,14 @@ export function topicCommand(host: ProcessHost): Command {
       .action(commandAction(host, topicOffsets)),
   );
   withClusterOptions(
-    withMoveOptions(
+    withReplicaMoveOptions(
       topic
         .command('alter <topic>')
         .description('add partitions, change settings or the number of replicas')
         .option(
           '-p, --partitions <n>',
           'the new number of partitions',
-          integerBetween(1, PARTITIONS_MAX),
+          integerOptionParser(1, PARTITIONS_MAX),
         )
         .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
         .option(
@@ -92,7 +101,7 @@ export function topicCommand(host: ProcessHost): Command {
         .option(
           '-r, --replication-factor <n>',
           'the new number of replicas of each partition',
-          integerBetween(1, REPLICATION_FACTOR_MAX),
+          integerOptionParser(1, REPLICATION_FACTOR_MAX),
         )
         .option('--force', 'allow fewer replicas than min.insync.replicas'),
     ).action(commandAction(host, alterTopic)),
@@ -135,10 +144,10 @@ export function topicCommand(host: ProcessHost): Command {
   return topic;
 }
 
-const OFFSET = integerBetween(0, Number.MAX_SAFE_INTEGER);
+const OFFSET = integerOptionParser(0, Number.MAX_SAFE_INTEGER);
 const before = (text: string): 'latest' | number => (text === 'latest' ? text : OFFSET(text));
 
-const PARTITION = integerBetween(0, PARTITIONS_MAX - 1);
+const PARTITION = integerOptionParser(0, PARTITIONS_MAX - 1);
 const partition = (text: string, earlier: readonly number[]): readonly number[] => [
   ...earlier,
   PARTITION(text),
@@ -172,7 +181,7 @@ async function createTopic(
         plural(created.replicationFactor, 'replica'),
       ].join(' '),
     );
-    noteRetention(context.out, config);
+    printParsedRetention(context.out, config);
   } catch (thrown) {
     if (options.ifNotExists !== true || !isCode(thrown, 'TOPIC_ALREADY_EXISTS')) throw thrown;
     context.out.result({ topic, created: false }, () => `topic ${topic} already exists`);
@@ -236,7 +245,7 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
     shown
       .map(
         (topic) =>
-          `${topicText(topic, style)}${archiveText(topic.archive)}${retainedRecordsText(topic.keptForGroups ?? [])}`,
+          `${topicText(topic, style)}${topicArchiveText(topic.archive)}${retainedRecordsText(topic.keptForGroups ?? [])}`,
       )
       .join('\n\n'),
   );
@@ -279,7 +288,7 @@ async function offsetsOf(admin: Admin, topic: string): Promise<TopicOffsets> {
   return { topic, records, partitions };
 }
 
-interface AlterOptions extends MoveOptions {
+interface AlterOptions extends ReplicaMoveFlags {
   readonly partitions?: number;
   readonly config: Settings;
   readonly unset: readonly string[];
@@ -311,7 +320,7 @@ async function alterTopic(
   }
   const { admin } = await context.connect();
   const { out } = context;
-  await checkAndRunSteps([
+  await precheckAndRunCommandSteps([
     ...(settings ? [settingsStep(context, admin, topic, options)] : []),
     ...(partitions === undefined ? [] : [growthStep(context, admin, topic, partitions)]),
   ]);
@@ -332,7 +341,7 @@ const settingsStep = (
   admin: Admin,
   topic: string,
   { config: set, unset }: AlterOptions,
-): CheckedStep => ({
+): PrecheckedCommandStep => ({
   target: 'the settings',
   run: () =>
     applyWithRetentionWarnings(context, {
@@ -349,7 +358,7 @@ const growthStep = (
   admin: Admin,
   topic: string,
   total: number,
-): CheckedStep => ({
+): PrecheckedCommandStep => ({
   target: 'the partitions',
   check: async () => {
     const { length } = (await admin.describeTopic(topic)).partitions;

@@ -5,13 +5,13 @@ import type { DescribedTransaction, TransactionState } from '@relevo/client';
 import { TRANSACTION_STATES } from '@relevo/client/internal';
 import {
   commandAction,
-  integerBetween,
+  integerOptionParser,
   withClusterOptions,
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { brokerGaps, checkComplete } from '../partial-answers.ts';
+import { missingBrokerAnswers, checkNoAnswerMissing } from '../partial-answers.ts';
 import { durationOption } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import {
@@ -21,8 +21,8 @@ import {
   transactionsTable,
 } from '../transaction-view.ts';
 
-const natural = integerBetween(0, Number.MAX_SAFE_INTEGER);
-const partitionNumber = integerBetween(0, 2 ** 31 - 1);
+const natural = integerOptionParser(0, Number.MAX_SAFE_INTEGER);
+const partitionNumber = integerOptionParser(0, 2 ** 31 - 1);
 
 export function transactionCommand(host: ProcessHost): Command {
   const transaction = new Command('transaction').description(
@@ -105,7 +105,7 @@ async function list(
       ? 'no transactions found'
       : transactionsTable(transactions, Date.now(), out.style),
   );
-  checkComplete(brokerGaps(missingBrokers));
+  checkNoAnswerMissing(missingBrokerAnswers(missingBrokers));
 }
 
 async function describe({ connect, out }: CommandContext, ids: readonly string[]): Promise<void> {

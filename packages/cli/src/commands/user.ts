@@ -10,7 +10,7 @@ import {
 } from '../context.ts';
 import { formatTable } from '../output.ts';
 import { pathOption } from '../path-option.ts';
-import { trackAffectedQueues, withAffectedQueues } from '../security/affected-queues.ts';
+import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
 import { passwordFromStdin, readSecretFile } from '../security/secret-input.ts';
 
 const PASSWORD_BYTES = 20;
@@ -96,10 +96,10 @@ async function remove({ out, connect }: CommandContext, user: string): Promise<v
     [...users, ...members].some((one) => one.user === user) ||
     rules.some(({ principal, deny }) => !deny && principal === `User:${user}`);
   if (!isKnown) throw unknownUser(user);
-  const affected = await trackAffectedQueues(security);
+  const affected = await trackDeadLetterAclChanges(security);
   await security.deleteUser({ user });
   out.result({ user, deleted: true, queues: await affected() }, (shown) =>
-    withAffectedQueues(`deleted user ${shown.user}`, shown.queues),
+    withDeadLetterAclLines(`deleted user ${shown.user}`, shown.queues),
   );
 }
 

@@ -1,15 +1,15 @@
 /** Finds the words that can follow on a command line, from commander's own description of the commands. */
-import { applicationIds } from '@relevo/domain/stream-topology';
+import { streamApplicationIds } from '@relevo/domain/stream-topology';
 import type { Argument, Command, Option } from 'commander';
-import { MECHANISMS } from '../security/credential-options.ts';
+import { SASL_MECHANISM_CHOICES } from '../security/credential-options.ts';
 
-export interface Suggestion {
+export interface CompletionSuggestion {
   readonly value: string;
   readonly description: string;
 }
 
 /** The candidates for tab completion, or `files` to let the shell complete file names. */
-export type Suggestions = readonly Suggestion[] | 'files';
+export type Suggestions = readonly CompletionSuggestion[] | 'files';
 
 /** The sources of the names that tab completion suggests. They must not throw. */
 export interface CompletionLookups {
@@ -91,19 +91,19 @@ function walk(program: Command, words: readonly string[]): Position {
 const optionNamed = (command: Command, name: string): Option | undefined =>
   command.options.find(({ long, short }) => long === name || short === name);
 
-const optionsOf = (command: Command): readonly Suggestion[] =>
+const optionsOf = (command: Command): readonly CompletionSuggestion[] =>
   command
     .createHelp()
     .visibleOptions(command)
     .map(({ long, short, description }) => ({ value: long ?? short ?? '', description }));
 
-const subcommandsOf = (command: Command): readonly Suggestion[] =>
+const subcommandsOf = (command: Command): readonly CompletionSuggestion[] =>
   command
     .createHelp()
     .visibleCommands(command)
     .map((below) => ({ value: below.name(), description: below.summary() || below.description() }));
 
-const named = (values: readonly string[], description = ''): readonly Suggestion[] =>
+const named = (values: readonly string[], description = ''): readonly CompletionSuggestion[] =>
   values.map((value) => ({ value, description }));
 
 /** Common values to suggest for options that accept free text. */
@@ -113,7 +113,7 @@ const USUAL_VALUES: Readonly<Record<string, readonly string[]>> = {
   '--to': ['earliest', 'latest'],
   '--state': ['Stable', 'Empty'],
   '--format': ['json'],
-  '--mechanism': MECHANISMS,
+  '--mechanism': SASL_MECHANISM_CHOICES,
 };
 
 async function valuesOf(
@@ -154,7 +154,7 @@ async function operandsOf(
     case 'mirror':
       return command.name() === 'create' ? [] : named(await mirrors(given), 'mirror');
     case 'application':
-      return named(applicationIds(await topics(given)), 'stream application');
+      return named(streamApplicationIds(await topics(given)), 'stream application');
     case 'dir':
     case 'file':
       return 'files';
@@ -165,7 +165,10 @@ async function operandsOf(
   }
 }
 
-function matching(suggestions: readonly Suggestion[], start: string): readonly Suggestion[];
+function matching(
+  suggestions: readonly CompletionSuggestion[],
+  start: string,
+): readonly CompletionSuggestion[];
 function matching(suggestions: Suggestions, start: string): Suggestions;
 function matching(suggestions: Suggestions, start: string): Suggestions {
   if (suggestions === 'files') return suggestions;

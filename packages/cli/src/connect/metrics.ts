@@ -47,7 +47,7 @@ const METRICS: readonly Metric[] = [
   },
 ];
 
-export function metricsText(tasks: readonly Task[]): string {
+export function connectorMetricsText(tasks: readonly Task[]): string {
   const lines = METRICS.flatMap(({ name: short, help, value, labels }) => {
     const name = `relevo_connect_${short}`;
     const samples = tasks.flatMap((task) => {

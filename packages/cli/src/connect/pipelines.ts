@@ -10,7 +10,7 @@ import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts'
 import type { Output } from '../output.ts';
 import { pathOption } from '../path-option.ts';
 
-export interface FileOptions {
+export interface PipelineFileFlags {
   readonly pipeline?: string;
   readonly host?: string;
 }
@@ -28,7 +28,7 @@ export const rethrowAsCommandError =
 export async function loadPipelineFiles(
   { host: { env }, out }: CommandContext,
   file: string,
-  { pipeline: wanted }: FileOptions,
+  { pipeline: wanted }: PipelineFileFlags,
 ): Promise<Pipeline[]> {
   const { loadPipelines } = await loadConnectLibrary();
   const options = { environment: env, logger: loggerOf(out) };
@@ -46,7 +46,7 @@ export async function loadPipelineFiles(
 export async function localPipelines(
   context: CommandContext,
   file: string,
-  options: FileOptions,
+  options: PipelineFileFlags,
 ): Promise<Pipeline[]> {
   const { runsOn } = await loadConnectLibrary();
   const all = await loadPipelineFiles(context, file, options);

@@ -6,9 +6,9 @@ import { parseHostPort } from '@relevo/base/host-port';
 import type { Health, Relevo } from '@relevo/client';
 import type { TaskStatus } from '@relevo/connect';
 import { CommandError, usageError } from '../exit-codes.ts';
-import { metricsText } from './metrics.ts';
+import { connectorMetricsText } from './metrics.ts';
 
-export interface ProbeTargets {
+export interface HealthProbeTargets {
   /** Undefined until the cluster has been reached. */
   relevo?: Relevo;
   /** A function that returns the tasks of each pipeline, by its id. Undefined until the pipeline has started. */
@@ -18,7 +18,7 @@ export interface ProbeTargets {
 /** Listens at `address`, or on all interfaces if it is only a port. Returns a function that ends that. */
 export async function serveHealthProbes(
   address: string,
-  probed: ProbeTargets,
+  probed: HealthProbeTargets,
 ): Promise<() => void> {
   const isPort = /^\d+$/.test(address);
   const { host, port = 0 } = parseHostPort(isPort ? `any:${address}` : address) ?? {};
@@ -31,7 +31,7 @@ export async function serveHealthProbes(
     const answer = (status: number, type: string, body: string): void =>
       void response.writeHead(status, { 'content-type': type }).end(body);
     if (path === '/metrics')
-      return answer(200, 'text/plain; version=0.0.4', metricsText(tasksOf(probed)));
+      return answer(200, 'text/plain; version=0.0.4', connectorMetricsText(tasksOf(probed)));
     if (path !== '/healthz' && path !== '/readyz')
       return answer(404, 'text/plain', 'use /healthz, /readyz or /metrics\n');
     const health = healthOf(probed);
@@ -50,12 +50,12 @@ export async function serveHealthProbes(
   return () => server.close().closeAllConnections();
 }
 
-const tasksOf = ({ pipelines }: ProbeTargets): (TaskStatus & { pipeline: string })[] =>
+const tasksOf = ({ pipelines }: HealthProbeTargets): (TaskStatus & { pipeline: string })[] =>
   [...pipelines].flatMap(
     ([pipeline, tasks]) => tasks?.().map((task) => ({ ...task, pipeline })) ?? [],
   );
 
-function healthOf(probed: ProbeTargets): Health {
+function healthOf(probed: HealthProbeTargets): Health {
   const waiting = 'waiting for the cluster';
   if (probed.relevo === undefined)
     return { isLive: true, isReady: false, reasons: [waiting], readers: [], writers: [] };

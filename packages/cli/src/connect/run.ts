@@ -9,19 +9,19 @@ import {
   rethrowAsCommandError,
   loadConnectLibrary,
   localPipelines,
-  type FileOptions,
+  type PipelineFileFlags,
 } from './pipelines.ts';
-import { serveHealthProbes, type ProbeTargets } from './probes.ts';
-import { progressText } from './status.ts';
+import { serveHealthProbes, type HealthProbeTargets } from './probes.ts';
+import { connectorTaskProgressText } from './status.ts';
 
 export async function runPipelines(
   context: CommandContext,
   file: string,
-  options: FileOptions & { readonly http?: string },
+  options: PipelineFileFlags & { readonly http?: string },
 ): Promise<void> {
   context.host.runAsService?.();
   const address = options.http ?? context.host.env['RELEVO_CONNECT_HTTP'];
-  const probed: ProbeTargets = { pipelines: new Map() };
+  const probed: HealthProbeTargets = { pipelines: new Map() };
   const stopProbes = address ? await serveHealthProbes(address, probed) : undefined;
   try {
     await runAll(context, await localPipelines(context, file, options), options, probed);
@@ -33,8 +33,8 @@ export async function runPipelines(
 async function runAll(
   context: CommandContext,
   pipelines: readonly Pipeline[],
-  options: FileOptions,
-  probed: ProbeTargets,
+  options: PipelineFileFlags,
+  probed: HealthProbeTargets,
 ): Promise<void> {
   const { runPipeline } = await loadConnectLibrary();
   for (const { id } of pipelines) probed.pipelines.set(id, undefined);
@@ -83,7 +83,7 @@ function statusDisplay(out: Output): (pipeline: Pipeline, status: TaskStatus) =>
     if (copies.size === 0) return;
     const sum = (part: 'done' | 'total'): number =>
       [...copies.values()].reduce((all, each) => all + each[part], 0);
-    const line = `first copy ${progressText({ done: sum('done'), total: sum('total') })}`;
+    const line = `first copy ${connectorTaskProgressText({ done: sum('done'), total: sum('total') })}`;
     out.progress(line);
     if (out.progressTerminal || performance.now() - lineMs < PROGRESS_LINE_INTERVAL_MS) return;
     lineMs = performance.now();

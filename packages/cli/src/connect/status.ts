@@ -73,7 +73,7 @@ function statusText(pipeline: PipelineStatus, style: Style): string {
         problem ? escapeControlCharacters(problemText(problem)) : [],
       ),
     ),
-    progress && `first copy ${progressText(progress)}`,
+    progress && `first copy ${connectorTaskProgressText(progress)}`,
     lastError && `last error or warning, at ${isoTime(lastError.atMs)}: ${lastError.message}`,
   ]
     .filter(Boolean)
@@ -89,5 +89,8 @@ function lagText({ lag }: Pick<TaskStatus, 'lag'>): string {
   return (lag.unit === 'ms' ? durationText : bytesText)(lag.amount);
 }
 
-export const progressText = ({ done, total }: NonNullable<TaskStatus['progress']>): string =>
+export const connectorTaskProgressText = ({
+  done,
+  total,
+}: NonNullable<TaskStatus['progress']>): string =>
   `${progressBar(done / Math.max(total, 1))}  ${formatCount(done)} of about ${formatCount(Math.max(done, total))} rows`;

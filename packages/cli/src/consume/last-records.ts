@@ -9,7 +9,7 @@ import type { RawRecord } from './record-writer.ts';
 const WINDOW_MAX = 200_000;
 
 /** Shrinks each partition's offset range to its last `count` records. */
-export async function narrowToLast(
+export async function narrowRangesToLastRecords(
   ranges: readonly OffsetRange[],
   count: number,
   read: (windows: readonly OffsetRange[]) => AsyncIterable<readonly RawRecord[]>,

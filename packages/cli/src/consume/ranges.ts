@@ -1,7 +1,7 @@
 /** Converts the --from and --until options of `consume` to an offset range for each partition. */
 import { ApiError } from '@relevo/base/errors';
 import type { Admin, Isolation, StartPosition } from '@relevo/client';
-import { checkPosition } from '../position.ts';
+import { checkLogPositionOption } from '../position.ts';
 
 /** Time limit for looking up the start and end offsets. */
 const BOUNDS_TIMEOUT_MS = 10_000;
@@ -38,14 +38,14 @@ interface Query {
 type OffsetOf = (partition: number) => number;
 
 /** Refuses a --from or --until that is a time written as an offset. */
-export async function checkPositions(
+export async function checkFromAndUntilFlags(
   admin: Admin,
   { topic, from, until }: ConsumeSelection,
 ): Promise<void> {
   const logEnds = async (): Promise<number[]> =>
     (await admin.listOffsets({ topic, timeoutMs: BOUNDS_TIMEOUT_MS })).map(({ offset }) => offset);
-  await checkPosition('--from', from, logEnds);
-  await checkPosition('--until', until, logEnds);
+  await checkLogPositionOption('--from', from, logEnds);
+  await checkLogPositionOption('--until', until, logEnds);
 }
 
 /** Returns the offset range to read in each partition. Records written after this call are not included. */

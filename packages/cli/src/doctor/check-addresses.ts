@@ -2,7 +2,7 @@
 import type { ListenerAddress } from '@relevo/rpc/gen/common/listeners';
 import type { BrokerMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { knownNodes, type AddressFacts, type ClusterFacts, type BootstrapFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding, type ProblemAndFix } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding, type ProblemAndFix } from './findings.ts';
 import {
   connectionAdvice,
   endpointsText,
@@ -22,7 +22,7 @@ const DEFAULT_LISTENER = 'default';
 // ------------------------------------------------------------------------------- given addresses
 
 /** Reports whether each bootstrap address resolves in DNS, accepts connections and leads to a Relevo node. */
-export function checkBootstrapAddresses(facts: ClusterFacts): Finding[] {
+export function diagnoseBootstrapAddresses(facts: ClusterFacts): DoctorFinding[] {
   const works = ({ metadata }: BootstrapFacts): boolean => metadata !== undefined;
   // One working address is enough: clients try one after another.
   const severity: Severity = facts.given.some(works) ? 'warn' : 'fail';
@@ -32,7 +32,11 @@ export function checkBootstrapAddresses(facts: ClusterFacts): Finding[] {
   });
 }
 
-function judgeEntry(given: BootstrapFacts, facts: AddressFacts, severity: Severity): Finding[] {
+function judgeEntry(
+  given: BootstrapFacts,
+  facts: AddressFacts,
+  severity: Severity,
+): DoctorFinding[] {
   const { address, endpoints } = facts;
   const noName = dnsFailureText(facts);
   if (noName !== undefined) {
@@ -54,7 +58,7 @@ function judgeEntry(given: BootstrapFacts, facts: AddressFacts, severity: Severi
 }
 
 /** For a host name with at least one working IP address, warns if connections to its other IPs time out. */
-function judgeEndpoints({ address, endpoints, port }: AddressFacts): Finding {
+function judgeEndpoints({ address, endpoints, port }: AddressFacts): DoctorFinding {
   const found = endpointsText(endpoints);
   const slow = endpoints.filter(({ connection }) => connection.kind === 'silent');
   if (slow.length === 0) return okFinding('connect', address, found);
@@ -64,7 +68,11 @@ function judgeEndpoints({ address, endpoints, port }: AddressFacts): Finding {
   return problemFinding('warn', 'connect', address, { found, change });
 }
 
-function judgeService(given: BootstrapFacts, facts: AddressFacts, severity: Severity): Finding {
+function judgeService(
+  given: BootstrapFacts,
+  facts: AddressFacts,
+  severity: Severity,
+): DoctorFinding {
   const { address, service, answerers } = facts;
   if (service === undefined) return okFinding('service', address, 'not checked');
   if (service.kind === 'older' || service.kind === 'restricted')
@@ -100,7 +108,7 @@ function judgeUndescribed(
   { address, metadata, refusal }: BootstrapFacts,
   kind: 'older' | 'restricted',
   severity: Severity,
-): Finding {
+): DoctorFinding {
   if (metadata === undefined) {
     const found = `a Relevo broker answers, but returns no cluster metadata: ${refusal}`;
     return problemFinding(severity, 'service', address, {
@@ -136,7 +144,7 @@ interface Advertised {
 }
 
 /** Checks the advertised broker addresses in the metadata that each bootstrap address has returned. */
-export function checkAdvertisedAddresses(facts: ClusterFacts): Finding[] {
+export function diagnoseAdvertisedAddresses(facts: ClusterFacts): DoctorFinding[] {
   const told = new Map<string, Advertised>();
   for (const { address, metadata } of facts.given) {
     const service = facts.addresses.get(address)?.service;
@@ -155,7 +163,7 @@ function judgeAdvertisedAddress(
   facts: ClusterFacts,
   all: readonly Advertised[],
   advertised: Advertised,
-): Finding {
+): DoctorFinding {
   const { broker } = advertised;
   const subject = `broker ${broker.id} at ${broker.address}`;
   const address = facts.addresses.get(broker.address);
@@ -277,7 +285,7 @@ function judgeListener(
   { broker, listener }: Advertised,
   subject: string,
   { service, endpoints }: AddressFacts,
-): Finding {
+): DoctorFinding {
   const slow = endpoints.filter((endpoint) => !isConnected(endpoint));
   const also = slow.length === 0 ? '' : ` (${endpointsText(endpoints)})`;
   if (service?.kind !== 'relevo') return okFinding('advertised', subject, `reachable${also}`);
@@ -307,7 +315,7 @@ const clusterIds = ({ service, answerers }: AddressFacts): readonly string[] => 
 // ------------------------------------------------------------------- names that are not advertised
 
 /** Reports each bootstrap address that differs from the address that its broker advertises. */
-export function checkAddressMismatches(facts: ClusterFacts): Finding[] {
+export function diagnoseAddressMismatches(facts: ClusterFacts): DoctorFinding[] {
   return facts.given.flatMap((given) => {
     const entry = facts.addresses.get(given.address);
     if (entry?.service?.kind !== 'relevo' || answeringIds(entry).length > 1) return [];
@@ -323,7 +331,7 @@ function judgeName(
   address: string,
   node: NodeDescription,
   advertised: string,
-): Finding {
+): DoctorFinding {
   const elsewhere = node.advertised.find(
     (one) => one.address === address && one.listener !== node.listener,
   );

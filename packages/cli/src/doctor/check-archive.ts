@@ -2,16 +2,16 @@
 import { backupScheduleText, backupSizesText } from '../backup/backup-view.ts';
 import { bytesText, plural } from '../units.ts';
 import type { ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
 /** A backup is overdue after two backup intervals plus this time, as in the alert RelevoBackupOverdue. */
 const POINT_GRACE_MS = 600_000;
 const LAG_BYTES_MAX = 2 ** 30;
 
-export function checkArchive({ given }: ClusterFacts): Finding[] {
+export function diagnoseArchive({ given }: ClusterFacts): DoctorFinding[] {
   const answers = given.flatMap(({ archive }) => archive ?? []);
   const { status, failure, atMs = 0 } = answers.find((answer) => answer.status) ?? answers[0] ?? {};
-  const warn = (found: string, change: string): Finding =>
+  const warn = (found: string, change: string): DoctorFinding =>
     problemFinding('warn', 'archive', 'cluster', { found, change });
   if (failure !== undefined)
     return [warn(failure, 'ask again, with more time: relevo backup status')];

@@ -2,8 +2,8 @@
 import { TESTED_REPLICAS_PER_BROKER } from '@relevo/base/limits';
 import type { DescribeClusterResponse, QuorumVoter } from '@relevo/rpc/gen/client/admin';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, firstMetadata, type ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { knownNodes, firstBootstrapMetadata, type ClusterFacts } from './facts.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 import { durationText, plural } from '../units.ts';
 
 /** A quorum voter counts as unresponsive after this time. It normally answers several times a second. */
@@ -15,7 +15,7 @@ const NAMED_MAX = 5;
 
 // -------------------------------------------------------------------------------------- cluster id
 
-export function checkClusterId(facts: ClusterFacts): Finding[] {
+export function diagnoseClusterId(facts: ClusterFacts): DoctorFinding[] {
   const byId = new Map<string, string[]>();
   for (const { address, metadata } of facts.given) {
     const service = facts.addresses.get(address)?.service;
@@ -25,7 +25,7 @@ export function checkClusterId(facts: ClusterFacts): Finding[] {
   const [only] = byId.keys();
   if (only === undefined) return [];
   if (byId.size === 1) {
-    const brokers = firstMetadata(facts)?.brokers.map(({ id }) => id) ?? [];
+    const brokers = firstBootstrapMetadata(facts)?.brokers.map(({ id }) => id) ?? [];
     const listed = brokers.toSorted((a, b) => a - b).join(', ');
     const found = brokers.length === 0 ? only : `${only}, brokers ${listed}`;
     return [okFinding('cluster-id', 'cluster', found)];
@@ -38,7 +38,7 @@ export function checkClusterId(facts: ClusterFacts): Finding[] {
 
 // ------------------------------------------------------------------------------------------ quorum
 
-export function checkQuorum(facts: ClusterFacts): Finding[] {
+export function diagnoseQuorum(facts: ClusterFacts): DoctorFinding[] {
   const cluster = facts.given.find((given) => given.cluster !== undefined)?.cluster;
   if (cluster !== undefined && cluster.controllerId >= 0) return judgeVoters(cluster);
   const refusal = facts.given.find((given) => given.clusterRefusal !== undefined)?.clusterRefusal;
@@ -83,7 +83,7 @@ function judgeVoters({
   vacantVotes,
   controllerId,
   committedIndex,
-}: DescribeClusterResponse): Finding[] {
+}: DescribeClusterResponse): DoctorFinding[] {
   const heard = voters.filter(isVoterResponsive);
   const majority = majorityOf(voters);
   const spare = heard.length - majority;
@@ -120,7 +120,7 @@ function judgeMajority(
   silent: readonly QuorumVoter[],
   found: string,
   spare: number,
-): Finding {
+): DoctorFinding {
   if (silent.length > 0) {
     const named = silent
       .map(({ id, address, silentForMs }) => {
@@ -144,7 +144,7 @@ function judgeMajority(
 // -------------------------------------------------------------------------------------- controller
 
 /** Checks that all nodes agree on the controller and on the voters, and have current metadata. */
-export function checkController(facts: ClusterFacts): Finding[] {
+export function diagnoseController(facts: ClusterFacts): DoctorFinding[] {
   const nodes = knownNodes(facts);
   if (nodes.length === 0) return [];
   const views = grouped(
@@ -153,7 +153,7 @@ export function checkController(facts: ClusterFacts): Finding[] {
       controllerId < 0 ? 'none' : `${controllerId}`,
     ]),
   );
-  const findings: Finding[] = [];
+  const findings: DoctorFinding[] = [];
   if (views.size > 1) {
     findings.push(
       problemFinding('warn', 'controller', 'cluster', {
@@ -183,7 +183,7 @@ export function checkController(facts: ClusterFacts): Finding[] {
   return [...findings, ...judgeLag(facts)];
 }
 
-function judgeLag(facts: ClusterFacts): Finding[] {
+function judgeLag(facts: ClusterFacts): DoctorFinding[] {
   const nodes = knownNodes(facts);
   const newest = Math.max(...nodes.map(({ node }) => node.metadataIndex));
   return nodes
@@ -213,8 +213,8 @@ interface NamedPartition extends PartitionMetadata {
   readonly topic: string;
 }
 
-export function checkPartitions(facts: ClusterFacts): Finding[] {
-  const metadata = firstMetadata(facts);
+export function diagnosePartitions(facts: ClusterFacts): DoctorFinding[] {
+  const metadata = firstBootstrapMetadata(facts);
   if (metadata === undefined) return [];
   const partitions = metadata.topics.flatMap((topic) =>
     topic.partitions.map((partition) => ({
@@ -246,7 +246,7 @@ export function checkPartitions(facts: ClusterFacts): Finding[] {
   return [okFinding('partitions', 'cluster', `${all}: all in sync, led by preferred leaders`)];
 }
 
-function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[] {
+function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): DoctorFinding[] {
   const counts = new Map<number, number>();
   for (const { replicas } of partitions)
     for (const id of replicas) counts.set(id, (counts.get(id) ?? 0) + 1);
@@ -261,7 +261,7 @@ function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[]
 }
 
 /** Warns that partition metadata is out of date if the controller quorum has lost its majority. */
-function judgeAge(facts: ClusterFacts, metadata: ClusterMetadata, all: string): Finding[] {
+function judgeAge(facts: ClusterFacts, metadata: ClusterMetadata, all: string): DoctorFinding[] {
   if (!hasNoMajority(facts)) return [];
   const gone = goneBrokers(facts, metadata);
   const also = gone.length === 0 ? '' : `; broker ${gone.join(', ')} cannot be reached from here`;
@@ -277,7 +277,7 @@ function judgeLeaders(
   facts: ClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
-): Finding[] {
+): DoctorFinding[] {
   const gone = goneBrokers(facts, metadata);
   const led = partitions.filter(({ leader }) => gone.includes(leader));
   if (led.length === 0) return [];
@@ -292,7 +292,7 @@ function judgeLeaders(
 }
 
 /** Reports corrupt replicas that are still online. Only their brokers know them; the cluster metadata does not. */
-const judgeDamage = (facts: ClusterFacts, partitions: readonly NamedPartition[]): Finding[] =>
+const judgeDamage = (facts: ClusterFacts, partitions: readonly NamedPartition[]): DoctorFinding[] =>
   knownNodes(facts).flatMap(({ node: { nodeId, damagedReplicas } }) =>
     damagedReplicas.map((replica) => {
       const known = partitions.find(({ name }) => replica.startsWith(`${name}: `));
@@ -345,7 +345,7 @@ function problems(
   facts: ClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
-): Finding[] {
+): DoctorFinding[] {
   const alive = metadata.brokers.filter(({ fenced }) => !fenced).length;
   // The replication factor excludes replicas that a reassignment is still adding.
   const factorOf = ({ replicas, adding }: NamedPartition): number =>

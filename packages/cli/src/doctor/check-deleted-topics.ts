@@ -2,9 +2,9 @@
 import { shellArguments } from '@relevo/base/shell-words';
 import { plural } from '../units.ts';
 import type { ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
-export function checkDeletedTopics({ given }: ClusterFacts): Finding[] {
+export function diagnoseDeletedTopics({ given }: ClusterFacts): DoctorFinding[] {
   const topics = given.find(({ deletedTopics }) => deletedTopics)?.deletedTopics ?? [];
   if (topics.length === 0) return [];
   const kept = `${plural(topics.length, 'deleted topic')} can be restored`;

@@ -1,14 +1,14 @@
 /** Reports that deletion by age is paused after a gap. */
 import { isoTime } from '../time.ts';
 import { knownNodes, type ClusterFacts } from './facts.ts';
-import { problemFinding, type Finding } from './findings.ts';
+import { problemFinding, type DoctorFinding } from './findings.ts';
 
 const CHANGE =
   'if the time is wrong, correct the clocks. To end the pause: relevo config set backup.restore.pause.ms=0, ' +
   'then relevo config unset backup.restore.pause.ms. A higher value extends it';
 
-export function checkExpiry(facts: ClusterFacts): Finding[] {
-  const findings = new Map<string, Finding>();
+export function diagnoseExpiryPauses(facts: ClusterFacts): DoctorFinding[] {
+  const findings = new Map<string, DoctorFinding>();
   for (const { node } of knownNodes(facts)) {
     if (node.expiryPause === undefined) continue;
     const { heldMs, untilMs } = node.expiryPause;

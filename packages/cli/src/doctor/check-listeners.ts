@@ -1,7 +1,7 @@
 /** The doctor's checks of the inter-broker listeners, and of how nodes authenticate each other. */
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { knownNodes, type ClusterFacts, type KnownNode } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 import { parseHostPort } from './reach.ts';
 import { isLoopback } from './troubles.ts';
 
@@ -11,7 +11,7 @@ import { isLoopback } from './troubles.ts';
 const reportingNodes = (facts: ClusterFacts): readonly KnownNode[] =>
   knownNodes(facts).filter(({ node }) => node.membership !== '');
 
-export function checkListeners(facts: ClusterFacts): Finding[] {
+export function diagnoseListeners(facts: ClusterFacts): DoctorFinding[] {
   const nodes = reportingNodes(facts);
   if (nodes.length === 0) return [];
   const findings = nodes.flatMap(({ node }) => [
@@ -24,7 +24,7 @@ export function checkListeners(facts: ClusterFacts): Finding[] {
 }
 
 /** Reports a node whose inter-broker listener does not accept calls from other nodes. */
-function missingListener(node: NodeDescription): Finding[] {
+function missingListener(node: NodeDescription): DoctorFinding[] {
   const { nodeId, interBrokerListener: dialled, clusterListeners } = node;
   if (clusterListeners.includes(dialled)) return [];
   const found =
@@ -34,7 +34,7 @@ function missingListener(node: NodeDescription): Finding[] {
   return [problemFinding('fail', 'listeners', `node ${nodeId}`, { found, change })];
 }
 
-const insecureListeners = (node: NodeDescription): Finding[] =>
+const insecureListeners = (node: NodeDescription): DoctorFinding[] =>
   node.insecureListeners.map((listener) =>
     problemFinding('warn', 'listeners', `node ${node.nodeId}`, {
       found: `${listener} is NOT secure: it is plaintext, without TLS or authentication`,
@@ -44,7 +44,7 @@ const insecureListeners = (node: NodeDescription): Finding[] =>
   );
 
 /** Warns if a client listener accepts inter-broker calls although brokers use a different listener for those. */
-function wideListener(node: NodeDescription): Finding[] {
+function wideListener(node: NodeDescription): DoctorFinding[] {
   const { nodeId, clusterListeners, interBrokerListener, advertised } = node;
   const wide = advertised.filter(
     ({ listener, address }) =>
@@ -61,7 +61,7 @@ function wideListener(node: NodeDescription): Finding[] {
 
 // ------------------------------------------------------------------------------------------ secret
 
-export function checkClusterSecret(facts: ClusterFacts): Finding[] {
+export function diagnoseClusterSecret(facts: ClusterFacts): DoctorFinding[] {
   const nodes = reportingNodes(facts);
   if (nodes.length === 0) return [];
   const open = nodes.filter(({ node }) => node.membership === 'none');

@@ -1,9 +1,9 @@
 /** Reports the nodes that say that they are overloaded. */
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { knownNodes, type ClusterFacts } from './facts.ts';
-import { problemFinding, type Finding } from './findings.ts';
+import { problemFinding, type DoctorFinding } from './findings.ts';
 
-export const checkLoad = (facts: ClusterFacts): Finding[] =>
+export const diagnoseBrokerLoad = (facts: ClusterFacts): DoctorFinding[] =>
   knownNodes(facts).flatMap(({ node }) =>
     node.overloads.map(({ problem, advice }) =>
       problemFinding('warn', 'load', `node ${node.nodeId}`, {

@@ -3,9 +3,9 @@ import { escapeControlCharacters } from '@relevo/base/printable';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import { plural } from '../units.ts';
 import type { ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
-export function checkMirrors({ given }: ClusterFacts): Finding[] {
+export function diagnoseMirrors({ given }: ClusterFacts): DoctorFinding[] {
   const mirrors = given.find((one) => one.mirrors)?.mirrors;
   const failure = given.find((one) => one.mirrorsFailure)?.mirrorsFailure;
   if (mirrors !== undefined || failure === undefined) return (mirrors ?? []).flatMap(judgeMirror);
@@ -15,8 +15,8 @@ export function checkMirrors({ given }: ClusterFacts): Finding[] {
   ];
 }
 
-function judgeMirror({ name, state, lag, problems, topics }: MirrorStatus): Finding[] {
-  const findings: Finding[] = [];
+function judgeMirror({ name, state, lag, problems, topics }: MirrorStatus): DoctorFinding[] {
+  const findings: DoctorFinding[] = [];
   const warn = ([first, ...more]: readonly string[], change: string): void => {
     if (first === undefined) return;
     const found = escapeControlCharacters(

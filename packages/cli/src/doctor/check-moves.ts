@@ -2,9 +2,9 @@
 import { moveActivityLines } from '../moves/activity.ts';
 import { stalledMoveLines } from '../moves/moves-view.ts';
 import type { ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
-export function checkMoves({ given }: ClusterFacts): Finding[] {
+export function diagnoseReplicaMoves({ given }: ClusterFacts): DoctorFinding[] {
   const answers = given.flatMap(({ activity }) => activity ?? []);
   const activity = answers.find(({ failure }) => failure === undefined) ?? answers[0];
   if (activity?.failure !== undefined) {

@@ -3,12 +3,12 @@ import { escapeControlCharacters } from '@relevo/base/printable';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 import {
   knownNodes,
-  firstMetadata,
+  firstBootstrapMetadata,
   type ClusterFacts,
   type KnownNode,
   type ClockSample,
 } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 import { plural } from '../units.ts';
 
 /**
@@ -22,8 +22,8 @@ const ROUND_TRIP_WARN_MS = 100;
 
 // ----------------------------------------------------------------------------------------- serving
 
-export function checkBrokers(facts: ClusterFacts): Finding[] {
-  const brokers = firstMetadata(facts)?.brokers ?? [];
+export function diagnoseBrokers(facts: ClusterFacts): DoctorFinding[] {
+  const brokers = firstBootstrapMetadata(facts)?.brokers ?? [];
   if (brokers.length === 0) return [];
   const nodes = knownNodes(facts);
   const findings = brokers
@@ -44,7 +44,7 @@ export function checkBrokers(facts: ClusterFacts): Finding[] {
   return [okFinding('brokers', 'cluster', `${plural(brokers.length, 'broker')}, none fenced`)];
 }
 
-function judgeDegraded({ given }: ClusterFacts): Finding[] {
+function judgeDegraded({ given }: ClusterFacts): DoctorFinding[] {
   const brokers = given.find(({ cluster }) => cluster !== undefined)?.cluster?.brokers ?? [];
   return brokers
     .filter(({ degradation }) => degradation !== '')
@@ -58,7 +58,7 @@ function judgeDegraded({ given }: ClusterFacts): Finding[] {
 }
 
 /** Reports a fenced or unready broker. `unready` is its reason: '' if it is ready, undefined if unreachable. */
-function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined): Finding[] {
+function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined): DoctorFinding[] {
   const subject = `broker ${id}`;
   if (fenced) {
     const said = unready === undefined || unready === '' ? '' : ` (${unready})`;
@@ -77,7 +77,7 @@ function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined
 
 // ---------------------------------------------------------------------------------------- versions
 
-export function checkVersions(facts: ClusterFacts): Finding[] {
+export function diagnoseNodeVersions(facts: ClusterFacts): DoctorFinding[] {
   const nodes = knownNodes(facts);
   const older = [...facts.addresses.values()].filter(({ service }) => service?.kind === 'older');
   const byVersion = new Map<string, string[]>();
@@ -122,7 +122,7 @@ export function estimateClockSkew(samples: readonly ClockSample[]): ClockSkew | 
   };
 }
 
-export function checkClocks(facts: ClusterFacts): Finding[] {
+export function diagnoseClockSkew(facts: ClusterFacts): DoctorFinding[] {
   const skews = knownNodes(facts).flatMap(({ node, samples }) => {
     const skew = estimateClockSkew(samples);
     return skew === undefined ? [] : [{ id: node.nodeId, skew }];
@@ -139,8 +139,8 @@ export function checkClocks(facts: ClusterFacts): Finding[] {
  * Returns a finding for each clock that the nodes themselves take for wrong. Their reports do not
  * depend on this machine's clock, and cover controllers that clients cannot reach.
  */
-function judgeReportedClocks(facts: ClusterFacts): Map<number, Finding> {
-  const brokers = firstMetadata(facts)?.brokers ?? [];
+function judgeReportedClocks(facts: ClusterFacts): Map<number, DoctorFinding> {
+  const brokers = firstBootstrapMetadata(facts)?.brokers ?? [];
   const reports = knownNodes(facts).flatMap(({ node }) => node.wrongClocks);
   return new Map(
     reports.map(({ nodeId, problem, advice }) => {
@@ -155,7 +155,11 @@ function judgeReportedClocks(facts: ClusterFacts): Map<number, Finding> {
 }
 
 /** Reports a broker's clock skew. Set `ours` if all brokers' clocks agree, to blame this machine's clock instead. */
-function judgeClock(id: number, { offsetMs, uncertaintyMs }: ClockSkew, ours: boolean): Finding {
+function judgeClock(
+  id: number,
+  { offsetMs, uncertaintyMs }: ClockSkew,
+  ours: boolean,
+): DoctorFinding {
   const subject = `broker ${id}`;
   const size = Math.abs(offsetMs);
   const way = offsetMs < 0 ? 'behind' : 'ahead of';
@@ -176,10 +180,10 @@ function judgeClock(id: number, { offsetMs, uncertaintyMs }: ClockSkew, ours: bo
 
 // ------------------------------------------------------------------------------------- round trips
 
-export const checkRoundTrips = (facts: ClusterFacts): Finding[] =>
+export const diagnoseRoundTripTimes = (facts: ClusterFacts): DoctorFinding[] =>
   knownNodes(facts).flatMap((known) => judgeRoundTrip(known));
 
-function judgeRoundTrip({ address, node, samples }: KnownNode): Finding[] {
+function judgeRoundTrip({ address, node, samples }: KnownNode): DoctorFinding[] {
   const sorted = samples.map(({ roundTripMs }) => roundTripMs).sort((a, b) => a - b);
   const [min] = sorted;
   const median = sorted[Math.floor(sorted.length / 2)];

@@ -1,15 +1,15 @@
 /** Reports the groups and queues that do not move. It names no key, because its output is often shared. */
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { shellArguments } from '@relevo/base/shell-words';
-import { problemsOf } from '@relevo/domain/reader-report';
+import { consumerProblemsOf } from '@relevo/domain/reader-report';
 import type { DescribeGroupResponse } from '@relevo/rpc/gen/client/groups';
 import type { DescribeQueueResponse } from '@relevo/rpc/gen/client/queue-admin';
-import { problemLine, stallAdvice } from '../group/problem-view.ts';
+import { memberProblemLine, stalledJobAdvice } from '../group/problem-view.ts';
 import { plural } from '../units.ts';
 import type { ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
-export function checkReaders({ given }: ClusterFacts): Finding[] {
+export function diagnoseGroupsAndQueues({ given }: ClusterFacts): DoctorFinding[] {
   const readers = given.find((each) => each.readers)?.readers;
   if (readers === undefined) return [];
   const { groups, queues, unexamined } = readers;
@@ -21,7 +21,7 @@ export function checkReaders({ given }: ClusterFacts): Finding[] {
   ];
 }
 
-function finding(kind: 'group' | 'queue', name: string, why: string | undefined): Finding[] {
+function finding(kind: 'group' | 'queue', name: string, why: string | undefined): DoctorFinding[] {
   if (why === undefined) return [];
   const subject = `${kind} ${escapeControlCharacters(name)}`;
   const change = `see: relevo ${kind} describe ${shellArguments(name)}`;
@@ -32,8 +32,8 @@ function finding(kind: 'group' | 'queue', name: string, why: string | undefined)
 
 /** Prefers what the members report. Of Kafka's clients, only the brokers' view is known. */
 function whyGroupStands({ members, partitions }: DescribeGroupResponse): string | undefined {
-  const [problem] = problemsOf(members);
-  if (problem !== undefined) return problemLine(problem);
+  const [problem] = consumerProblemsOf(members);
+  if (problem !== undefined) return memberProblemLine(problem);
   const at = partitions.find(({ stall, blockedBy }) => stall ?? blockedBy);
   if (at === undefined) return undefined;
   const where = `${at.topic}-${at.partition} at offset ${at.stall?.offset ?? at.blockedBy?.firstOffset}`;
@@ -41,8 +41,8 @@ function whyGroupStands({ members, partitions }: DescribeGroupResponse): string 
 }
 
 function whyQueueStands({ workers, partitions }: DescribeQueueResponse): string | undefined {
-  const [problem] = problemsOf(workers);
-  if (problem !== undefined) return problemLine(problem);
+  const [problem] = consumerProblemsOf(workers);
+  if (problem !== undefined) return memberProblemLine(problem);
   const at = partitions.find(({ stall }) => stall);
-  return at?.stall && `${problemLine({ ...at, ...at.stall })}; ${stallAdvice(at.stall)}`;
+  return at?.stall && `${memberProblemLine({ ...at, ...at.stall })}; ${stalledJobAdvice(at.stall)}`;
 }

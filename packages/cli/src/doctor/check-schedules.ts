@@ -1,14 +1,14 @@
 /** Reports the schedules that a wrong clock has stopped. */
 import { shellArguments } from '@relevo/base/shell-words';
-import { WAITS_FOR_CLOCK_PROBLEM } from '@relevo/domain/schedules';
+import { SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
 import { isoTime } from '../time.ts';
 import { plural } from '../units.ts';
 import type { ClusterFacts } from './facts.ts';
-import { problemFinding, type Finding } from './findings.ts';
+import { problemFinding, type DoctorFinding } from './findings.ts';
 
-export function checkSchedules({ given }: ClusterFacts): Finding[] {
+export function diagnoseSchedules({ given }: ClusterFacts): DoctorFinding[] {
   const all = given.find(({ schedules }) => schedules)?.schedules ?? [];
-  const [first, ...more] = all.filter(({ problem }) => problem === WAITS_FOR_CLOCK_PROBLEM);
+  const [first, ...more] = all.filter(({ problem }) => problem === SCHEDULE_AHEAD_OF_CLOCK_PROBLEM);
   if (first === undefined) return [];
   const { topic, name, nextMs } = first;
   const others =

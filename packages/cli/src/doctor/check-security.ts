@@ -1,14 +1,14 @@
 /** Checks TLS certificates, and warns of lax settings that are meant only for migrating to a secured cluster. */
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { deadLetterText } from '../security/affected-queues.ts';
+import { deadLetterRightText } from '../security/affected-queues.ts';
 import { isoTime } from '../time.ts';
 import { knownNodes, type ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
 /** The doctor warns this long before a certificate expires. Automatic renewal normally happens 30 days before. */
 const EXPIRY_WARNING_MS = 14 * 86_400_000;
 
-export function checkCertificates(facts: ClusterFacts): Finding[] {
+export function diagnoseCertificates(facts: ClusterFacts): DoctorFinding[] {
   const all = knownNodes(facts).flatMap(({ node }) =>
     node.certificates.map((one) => ({ ...one, node })),
   );
@@ -36,13 +36,13 @@ export function checkCertificates(facts: ClusterFacts): Finding[] {
   return [okFinding('certificates', 'cluster', `valid until ${isoTime(firstMs)}`)];
 }
 
-export function checkRights(facts: ClusterFacts): Finding[] {
+export function diagnoseAcls(facts: ClusterFacts): DoctorFinding[] {
   const nodes = knownNodes(facts).map(({ node }) => node);
   const warn = (
     holds: (node: NodeDescription) => boolean,
     found: string,
     change: string,
-  ): Finding[] => {
+  ): DoctorFinding[] => {
     const ids = nodes.filter(holds).map(({ nodeId }) => nodeId);
     return ids.length === 0
       ? []
@@ -71,7 +71,7 @@ export function checkRights(facts: ClusterFacts): Finding[] {
     : findings;
 }
 
-export function checkDeadLetterRights({ given }: ClusterFacts): Finding[] {
+export function diagnoseDeadLetterAcls({ given }: ClusterFacts): DoctorFinding[] {
   const all = given.find((one) => one.deadLetterRights !== undefined)?.deadLetterRights ?? [];
   const again =
     'set errors.deadletterqueue.topic.name again with "relevo queue alter", as the user whose rights should count';
@@ -79,7 +79,7 @@ export function checkDeadLetterRights({ given }: ClusterFacts): Finding[] {
     .filter(({ user, allowed }) => user === '' || !allowed)
     .map((right) =>
       problemFinding('warn', 'rights', `queue ${right.queue}`, {
-        found: `it ${deadLetterText(right)}`,
+        found: `it ${deadLetterRightText(right)}`,
         change: right.user === '' ? again : `grant that with "relevo acl allow", or ${again}`,
       }),
     );

@@ -1,14 +1,14 @@
 /** Reports which partitions would become unavailable or lose data if an availability zone (rack) failed. */
 import { brokerId } from '@relevo/base/ids';
-import { isEnoughInSync, spansRacks, type RackRule } from '@relevo/base/in-sync';
-import { listText } from '@relevo/base/list-text';
+import { isEnoughInSync, spansMinInSyncRacks, type MinInSyncRacksRule } from '@relevo/base/in-sync';
+import { joinAsProseList } from '@relevo/base/list-text';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { QuorumVoter, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import { plural } from '../units.ts';
 import { hasZones, knownNodes, type ClusterFacts } from './facts.ts';
-import { problemFinding, okFinding, type Finding, type ProblemAndFix } from './findings.ts';
+import { problemFinding, okFinding, type DoctorFinding, type ProblemAndFix } from './findings.ts';
 import { isVoterResponsive, majorityOf, partitionNamesText } from './check-cluster.ts';
 
 const USUAL_REPLICAS = 3;
@@ -22,7 +22,7 @@ const COORDINATORS: ReadonlyMap<string, string> = new Map([
   ['__relevo_idempotency', 'idempotency keys'],
 ]);
 
-interface Partition extends PartitionMetadata, RackRule {
+interface Partition extends PartitionMetadata, MinInSyncRacksRule {
   readonly name: string;
   readonly topic: string;
   /** The partition's `min.insync.replicas`, capped at its replication factor. */
@@ -32,11 +32,11 @@ interface Partition extends PartitionMetadata, RackRule {
 /** Returns the zone of a node, or an empty string if it is unknown. */
 type ZoneOf = (node: number) => string;
 
-export function checkZones(facts: ClusterFacts): Finding[] {
+export function diagnoseZones(facts: ClusterFacts): DoctorFinding[] {
   const answers = facts.given.filter(({ zones }) => zones !== undefined);
   const { zones, cluster } = answers.find((one) => !one.zones?.failure) ?? answers[0] ?? {};
   if (zones === undefined || cluster === undefined) return [];
-  const warn = (found: string, change: string): Finding =>
+  const warn = (found: string, change: string): DoctorFinding =>
     problemFinding('warn', 'zones', 'cluster', { found, change });
   if (zones.failure !== undefined && hasZones(cluster)) {
     const found = `what the loss of a zone would do is unknown: ${zones.failure}`;
@@ -52,7 +52,9 @@ export function checkZones(facts: ClusterFacts): Finding[] {
   const byId = new Map(brokers.map((broker) => [brokerId(broker.id), broker]));
   const partitions = zones.topics.flatMap((topic) => partitionsOf(topic, byId));
   const shortages = riskTo(
-    partitions.filter((each) => each.leader >= 0 && !spansRacks(each.isr.map(brokerId), each)),
+    partitions.filter(
+      (each) => each.leader >= 0 && !spansMinInSyncRacks(each.isr.map(brokerId), each),
+    ),
     'fewer zones are in sync than min.insync.racks, so writes with acks=all are rejected by',
     'start the brokers of the other zones, check their broker.rack, or lower min.insync.racks for now',
   ).map((shortage) => problemFinding('fail', 'zones', 'cluster', shortage));
@@ -90,7 +92,7 @@ function safeZoneText(brokersLeft: number, partitions: readonly Partition[]): st
 
 function partitionsOf(
   { topic, config }: TopicDescription,
-  brokers: RackRule['brokers'],
+  brokers: MinInSyncRacksRule['brokers'],
 ): Partition[] {
   if (topic === undefined) return [];
   const setting = (key: string): number =>
@@ -160,7 +162,8 @@ function partitionRisks(
 function riskTo(partitions: readonly Partition[], what: string, change: string): ProblemAndFix[] {
   if (partitions.length === 0) return [];
   const services = [...new Set(partitions.flatMap(({ topic }) => COORDINATORS.get(topic) ?? []))];
-  const also = services.length === 0 ? '' : `, with coordinators of ${listText(services, 'and')}`;
+  const also =
+    services.length === 0 ? '' : `, with coordinators of ${joinAsProseList(services, 'and')}`;
   const found = `${what} ${plural(partitions.length, 'partition')}${also}: ${partitionNamesText(partitions)}`;
   return [{ found, change }];
 }

@@ -21,7 +21,7 @@ import {
 } from '@relevo/rpc/gen/client/metadata';
 import { MirrorsService } from '@relevo/rpc/gen/client/mirrors';
 import { BalancerService, MovesService, rebalanceRequest } from '@relevo/rpc/gen/client/moves';
-import { fetchMoveActivity, type MoveActivity } from '../moves/activity.ts';
+import { fetchMoveActivity, type ReplicaMoveActivity } from '../moves/activity.ts';
 import type {
   ClusterMetadata,
   NodeDescription,
@@ -37,7 +37,7 @@ import type {
   RespondingNode,
   ClusterFacts,
   BootstrapFacts,
-  ReaderFacts,
+  GroupAndQueueFacts,
   ClockSample,
   DetectedService,
   ZoneFacts,
@@ -48,17 +48,17 @@ import {
   Deadline,
   FIRST_CALL_TIMEOUT_MS,
   FURTHER_CONNECTIONS,
-  IPS_MAX,
-  READ_TIMEOUT_MS,
-  IDENTIFY_TIMEOUT_MS,
+  IPS_PER_HOST_MAX,
+  SOLE_REPLICA_READ_TIMEOUT_MS,
+  IDENTIFY_SERVICE_TIMEOUT_MS,
   DNS_TIMEOUT_MS,
   RUN_TIMEOUT_MS,
   CLOCK_SAMPLES,
-  SAMPLING_TIMEOUT_MS,
+  CLOCK_SAMPLING_TIMEOUT_MS,
 } from './limits.ts';
 import { readSoleReplicas } from './only-copies.ts';
-import { describeReaders } from './readers.ts';
-import { identifyService } from './identify-service.ts';
+import { describeGroupsAndQueues } from './readers.ts';
+import { identifyServiceAtPort } from './identify-service.ts';
 import { isRelevoNode } from './troubles.ts';
 import {
   parseHostPort,
@@ -72,7 +72,7 @@ import {
 const TOPICS_MAX = 200;
 
 /** Probes the bootstrap addresses and their brokers. Unreachable addresses are part of the result, not errors. */
-export async function collectFacts(
+export async function collectDoctorFacts(
   given: readonly string[],
   security: ConnectionSecurity,
 ): Promise<ClusterFacts> {
@@ -89,7 +89,7 @@ class FactCollector {
   readonly #security: ConnectionSecurity;
   readonly #probes = new Map<string, Promise<AddressFacts>>();
   /** The groups and queues are described once, through the first broker that answers. */
-  #readers: Promise<ReaderFacts> | undefined;
+  #readers: Promise<GroupAndQueueFacts> | undefined;
 
   constructor(security: ConnectionSecurity) {
     this.#security = security;
@@ -121,7 +121,7 @@ class FactCollector {
       const isControlled = (cluster.answer?.controllerId ?? -1) >= 0;
       if (isControlled)
         this.#readers ??= this.#withChannel(address, (own) =>
-          describeReaders(async (...call) => (await this.#ask(own, ...call)).answer),
+          describeGroupsAndQueues(async (...call) => (await this.#ask(own, ...call)).answer),
         );
       const activity = isControlled ? await this.#askActivity(channel) : undefined;
       const deleted = isControlled
@@ -230,7 +230,7 @@ class FactCollector {
     const { node } = facts.service;
     return this.#withChannel(facts.address, async (channel) => {
       const readable = await this.#readable(channel, node, topics);
-      const limitMs = this.#deadline.timeoutFor(READ_TIMEOUT_MS);
+      const limitMs = this.#deadline.timeoutFor(SOLE_REPLICA_READ_TIMEOUT_MS);
       if (!(await readSoleReplicas(channel, node.nodeId, readable, limitMs))) return facts;
       const { answer } = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
       if (answer?.nodeId !== node.nodeId) return facts;
@@ -269,7 +269,7 @@ class FactCollector {
     }
     const { host, port } = parts;
     const resolution = await resolveHost(host, this.#deadline.timeoutFor(DNS_TIMEOUT_MS));
-    const ips = resolution.kind === 'resolved' ? resolution.ips.slice(0, IPS_MAX) : [];
+    const ips = resolution.kind === 'resolved' ? resolution.ips.slice(0, IPS_PER_HOST_MAX) : [];
     const endpoints = await Promise.all(
       ips.map(async (ip) => ({
         ip,
@@ -312,10 +312,10 @@ class FactCollector {
     if ((await waitFor(this.#deadline.timeoutFor(CALL_TIMEOUT_MS))) === undefined) {
       // The gRPC call has no answer yet. Find out which protocol the port speaks, and stop waiting
       // if that rules out a Relevo node.
-      stranger = await identifyService(
+      stranger = await identifyServiceAtPort(
         endpoint,
         undefined,
-        this.#deadline.timeoutFor(IDENTIFY_TIMEOUT_MS),
+        this.#deadline.timeoutFor(IDENTIFY_SERVICE_TIMEOUT_MS),
       );
       if (!mayBeNode(stranger) && (await waitFor(0)) === undefined)
         return { service: stranger, samples: [] };
@@ -340,7 +340,11 @@ class FactCollector {
     const said = ended && !/HTTP status/i.test(error.message) ? error.message : undefined;
     const service =
       stranger ??
-      (await identifyService(endpoint, said, this.#deadline.timeoutFor(IDENTIFY_TIMEOUT_MS)));
+      (await identifyServiceAtPort(
+        endpoint,
+        said,
+        this.#deadline.timeoutFor(IDENTIFY_SERVICE_TIMEOUT_MS),
+      ));
     return { service: (mayBeNode(service) && failedHandshake(error)) || service, samples: [] };
   }
 
@@ -348,7 +352,7 @@ class FactCollector {
   async #samples(channel: Channel): Promise<ClockSample[]> {
     const samples: ClockSample[] = [];
     const limit = new Deadline(
-      Math.min(this.#deadline.timeoutFor(SAMPLING_TIMEOUT_MS), 2 * SAMPLING_TIMEOUT_MS),
+      Math.min(this.#deadline.timeoutFor(CLOCK_SAMPLING_TIMEOUT_MS), 2 * CLOCK_SAMPLING_TIMEOUT_MS),
     );
     while (samples.length < CLOCK_SAMPLES) {
       const sentMs = Date.now();
@@ -388,7 +392,7 @@ class FactCollector {
     return answers.flatMap(({ ip, node }) => (node === undefined ? [] : [answerer(ip, node)]));
   }
 
-  #askActivity(channel: Channel): Promise<MoveActivity> {
+  #askActivity(channel: Channel): Promise<ReplicaMoveActivity> {
     const within = () => ({ deadlineMs: this.#deadline.timeoutFor(CALL_TIMEOUT_MS) });
     return fetchMoveActivity({
       list: () => channel.call(MovesService.listMoves, { topics: [] }, within()),

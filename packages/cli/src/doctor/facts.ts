@@ -11,9 +11,9 @@ import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/me
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import type { DescribeQueueResponse } from '@relevo/rpc/gen/client/queue-admin';
 import type { ScheduleSummary } from '@relevo/rpc/gen/client/schedules';
-import type { MoveActivity } from '../moves/activity.ts';
+import type { ReplicaMoveActivity } from '../moves/activity.ts';
 
-export interface ReaderFacts {
+export interface GroupAndQueueFacts {
   readonly groups: Map<string, DescribeGroupResponse>;
   readonly queues: Map<string, DescribeQueueResponse>;
   /** How many could not be described. */
@@ -113,13 +113,13 @@ export interface BootstrapFacts {
   readonly cluster: DescribeClusterResponse | undefined;
   readonly clusterRefusal: string | undefined;
   /** The running and suggested reassignments. Missing without an active controller. */
-  readonly activity?: MoveActivity | undefined;
+  readonly activity?: ReplicaMoveActivity | undefined;
   /** The deleted topics that can be restored. Undefined if no controller is active or the broker is too old. */
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
   /** The schedules that the user may see. Undefined if they could not be listed. */
   readonly schedules?: readonly ScheduleSummary[] | undefined;
   /** The groups and queues with members that the user may see. Undefined if no controller is active. */
-  readonly readers?: ReaderFacts | undefined;
+  readonly readers?: GroupAndQueueFacts | undefined;
   /** The object store's status, fetched at `atMs`. Undefined if no controller is active or the broker is too old. */
   readonly archive?:
     | {
@@ -178,5 +178,5 @@ export const hasZones = ({ brokers }: DescribeClusterResponse): boolean =>
   new Set(brokers.map(({ rack }) => rack)).size > 1;
 
 /** Returns the cluster metadata of the first bootstrap broker that gave any. */
-export const firstMetadata = (facts: ClusterFacts): ClusterMetadata | undefined =>
+export const firstBootstrapMetadata = (facts: ClusterFacts): ClusterMetadata | undefined =>
   facts.given.find(({ metadata }) => metadata !== undefined)?.metadata;

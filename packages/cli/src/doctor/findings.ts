@@ -2,10 +2,10 @@
 import type { Style } from '../style.ts';
 import { plural } from '../units.ts';
 
-export type FindingStatus = 'ok' | 'warn' | 'fail';
+export type DoctorFindingStatus = 'ok' | 'warn' | 'fail';
 
 /** The names of the checks, also used in JSON. */
-export type CheckName =
+export type DoctorCheckName =
   | 'resolve'
   | 'connect'
   | 'service'
@@ -33,9 +33,9 @@ export type CheckName =
   | 'rights'
   | 'secret';
 
-export interface Finding {
-  readonly check: CheckName;
-  readonly status: FindingStatus;
+export interface DoctorFinding {
+  readonly check: DoctorCheckName;
+  readonly status: DoctorFindingStatus;
   /** What was checked: an address, a broker, the cluster. */
   readonly subject: string;
   /** What the check has observed, as text for the user. */
@@ -50,7 +50,11 @@ export interface ProblemAndFix {
   readonly change: string;
 }
 
-export const okFinding = (check: CheckName, subject: string, found: string): Finding => ({
+export const okFinding = (
+  check: DoctorCheckName,
+  subject: string,
+  found: string,
+): DoctorFinding => ({
   check,
   status: 'ok',
   subject,
@@ -60,19 +64,23 @@ export const okFinding = (check: CheckName, subject: string, found: string): Fin
 
 export const problemFinding = (
   status: 'warn' | 'fail',
-  check: CheckName,
+  check: DoctorCheckName,
   subject: string,
   { found, change }: ProblemAndFix,
-): Finding => ({ check, status, subject, found, change });
+): DoctorFinding => ({ check, status, subject, found, change });
 
-export const overallStatus = (findings: readonly Finding[]): FindingStatus => {
+export const overallFindingStatus = (findings: readonly DoctorFinding[]): DoctorFindingStatus => {
   if (findings.some(({ status }) => status === 'fail')) return 'fail';
   return findings.some(({ status }) => status === 'warn') ? 'warn' : 'ok';
 };
 
-const SHOWN: Readonly<Record<FindingStatus, string>> = { ok: 'ok', warn: 'warn', fail: 'FAIL' };
+const SHOWN: Readonly<Record<DoctorFindingStatus, string>> = {
+  ok: 'ok',
+  warn: 'warn',
+  fail: 'FAIL',
+};
 
-export function findingsText(findings: readonly Finding[], style: Style): string {
+export function doctorFindingsText(findings: readonly DoctorFinding[], style: Style): string {
   const width = Math.max(...findings.map(({ check }) => check.length));
   const lines = findings.map(({ check, status, subject, found, change }) => {
     const colour = { ok: style.green, warn: style.yellow, fail: style.red }[status];
@@ -82,11 +90,11 @@ export function findingsText(findings: readonly Finding[], style: Style): string
   return [...lines, '', verdictLine(findings)].join('\n');
 }
 
-function verdictLine(findings: readonly Finding[]): string {
-  const number = (wanted: FindingStatus): number =>
+function verdictLine(findings: readonly DoctorFinding[]): string {
+  const number = (wanted: DoctorFindingStatus): number =>
     findings.filter(({ status }) => status === wanted).length;
   const warnings = plural(number('warn'), 'warning');
-  switch (overallStatus(findings)) {
+  switch (overallFindingStatus(findings)) {
     case 'fail':
       return `FAIL: ${plural(number('fail'), 'failure')} and ${warnings} in ${plural(findings.length, 'check')}`;
     case 'warn':

@@ -28,7 +28,7 @@ const SAID_LENGTH_MAX = 80;
 const TLS_ALERT = 21;
 
 /** Identifies the service at a port. `grpcSaid` is the error of a gRPC call, if the server itself sent it. */
-export async function identifyService(
+export async function identifyServiceAtPort(
   endpoint: Endpoint,
   grpcSaid: string | undefined,
   limitMs: number,

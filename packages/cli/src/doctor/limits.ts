@@ -9,11 +9,11 @@ export const TCP_CONNECT_TIMEOUT_MS = 1500;
 /** The timeout of one gRPC call. */
 export const CALL_TIMEOUT_MS = 2000;
 /** The time limit for finding out what listens on a port that is not Relevo's. */
-export const IDENTIFY_TIMEOUT_MS = 3000;
+export const IDENTIFY_SERVICE_TIMEOUT_MS = 3000;
 /** The time limit for all clock and round-trip samples of one broker. */
-export const SAMPLING_TIMEOUT_MS = 2000;
+export const CLOCK_SAMPLING_TIMEOUT_MS = 2000;
 /** How long the doctor reads partitions with a single in-sync replica, to uncover corrupt records. */
-export const READ_TIMEOUT_MS = 1000;
+export const SOLE_REPLICA_READ_TIMEOUT_MS = 1000;
 /** The time limit for the first answer from a port that speaks TLS or HTTP/2. */
 export const FIRST_CALL_TIMEOUT_MS = 11_000;
 export const RUN_TIMEOUT_MS = 12_000;
@@ -24,7 +24,7 @@ const CONNECTIONS_IN_A_ROW = 8;
 export const CLOCK_SAMPLES = 6;
 export const FURTHER_CONNECTIONS = 3;
 /** At most this many IP addresses of one name are tried. */
-export const IPS_MAX = 8;
+export const IPS_PER_HOST_MAX = 8;
 
 export class Deadline {
   readonly #endMs: number;

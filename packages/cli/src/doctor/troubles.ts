@@ -20,7 +20,7 @@ export function dnsFailureText({ host, resolution }: AddressFacts): string | und
 export const isConnected = ({ connection }: Endpoint): boolean => connection.kind === 'connected';
 
 /** The result of connecting to one IP address of a name. */
-export function connectionText({ connection }: Endpoint): string {
+export function connectionResultText({ connection }: Endpoint): string {
   switch (connection.kind) {
     case 'connected':
       return 'connected';
@@ -36,7 +36,7 @@ export function connectionText({ connection }: Endpoint): string {
 }
 
 export const endpointsText = (endpoints: readonly Endpoint[]): string =>
-  endpoints.map((endpoint) => `${endpoint.ip} ${connectionText(endpoint)}`).join('; ');
+  endpoints.map((endpoint) => `${endpoint.ip} ${connectionResultText(endpoint)}`).join('; ');
 
 /** What to check, depending on how the connections failed. */
 export function connectionAdvice({ host, port, endpoints }: AddressFacts): string {

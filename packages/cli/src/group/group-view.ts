@@ -13,7 +13,7 @@ import {
   totalLag,
   type ReportedLag,
 } from '@relevo/domain/group-lag';
-import { problemsOf } from '@relevo/domain/reader-report';
+import { consumerProblemsOf } from '@relevo/domain/reader-report';
 import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
 import { formatCount, durationText, plural } from '../units.ts';
@@ -33,7 +33,7 @@ export function groupText(group: DescribedGroup, nowMs: number, style: Style): s
     membersTable(group, nowMs, style),
     partitionsTable(group, style),
     ...problemLines(group, style),
-    ...stallLines(group, nowMs, style),
+    ...stalledMemberLines(group, nowMs, style),
     ...blockedLines(group, nowMs, style),
     missedText(group, style),
   ]
@@ -143,7 +143,7 @@ const problemLines = ({ members }: DescribedGroup, style: Style): string[] =>
   members.flatMap((member) => memberProblemLines(memberDisplayName(member), member.report, style));
 
 /** Describes each stalled group member, with the records at which it is stuck. */
-export function stallLines(group: DescribedGroup, nowMs: number, style: Style): string[] {
+export function stalledMemberLines(group: DescribedGroup, nowMs: number, style: Style): string[] {
   const stalled = new Map<string, DescribedGroupPartition[]>();
   for (const at of group.partitions) {
     if (at.stall === undefined) continue;
@@ -165,7 +165,7 @@ export function stallLines(group: DescribedGroup, nowMs: number, style: Style): 
         ? records.join('')
         : `at one or more of these records:\n  ${records.join('\n  ')}`;
     const fact = `${style.red(`${who} has been stalled for ${forText}`)}, although it is alive: ${where}`;
-    if (problemsOf(group.members.filter((each) => each.memberId === memberId)).length > 0)
+    if (consumerProblemsOf(group.members.filter((each) => each.memberId === memberId)).length > 0)
       return fact;
     return `${fact}\nLook for a handler that hangs or keeps failing, or a missing commit.\nRelevo's SDK names the record at which a consumer hangs: search the member's log for "processing a record takes long".`;
   });
@@ -211,7 +211,7 @@ export function assignmentReasonsText(group: DescribedGroup, nowMs: number, styl
     headline(group, style),
     partitions.join('\n') || 'It has no partitions.',
     ...problemLines(group, style),
-    ...stallLines(group, nowMs, style),
+    ...stalledMemberLines(group, nowMs, style),
     ...blockedLines(group, nowMs, style),
     length === 0
       ? 'Nothing has moved since this coordinator took over.'
@@ -290,7 +290,7 @@ export function groupLagOf({ group, state, members, partitions }: DescribedGroup
     state,
     members: members.length,
     ...total,
-    cause: problemsOf(members)[0]?.cause,
+    cause: consumerProblemsOf(members)[0]?.cause,
     stalledPartitions,
     unknownPartitions: partitions.filter(({ lag }) => lag === undefined).length,
     blockedBy: blockingTransactions(partitions).map(

@@ -14,7 +14,7 @@
 import { CsvError, parse } from 'csv-parse/sync';
 import { stringify } from 'csv-stringify/sync';
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { AmbiguityError, parseNumber } from '@relevo/base/quantities';
+import { AmbiguousQuantityError, parseNumber } from '@relevo/base/quantities';
 import type { ExactOffset } from '@relevo/client';
 import { CommandError } from '../exit-codes.ts';
 
@@ -43,7 +43,7 @@ interface Row {
 }
 
 /** Parses a CSV file of offsets. Throws a CommandError that names an invalid line. */
-export function parseOffsets(text: string): readonly GroupOffset[] {
+export function parseOffsetsCsv(text: string): readonly GroupOffset[] {
   const rows = rowsOf(text);
   const headerAt = rows.findIndex(({ cells }) => cells.length >= 3);
   const columns = columnsOf(rows[headerAt]);
@@ -154,7 +154,7 @@ function wholeNumber(row: Row, text: string): number | undefined {
     const number = parseNumber(text) ?? NaN;
     return Number.isSafeInteger(number) && number >= 0 ? number : undefined;
   } catch (thrown) {
-    if (!(thrown instanceof AmbiguityError)) throw thrown;
+    if (!(thrown instanceof AmbiguousQuantityError)) throw thrown;
     throw refusal(row, `cannot be used (${thrown.message})`);
   }
 }

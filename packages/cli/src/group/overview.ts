@@ -5,8 +5,8 @@ import { messageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { CommandContext } from '../context.ts';
 import { liveDisplay } from '../live-display.ts';
-import { checkComplete } from '../partial-answers.ts';
-import { quantityBetween } from '../quantity-options.ts';
+import { checkNoAnswerMissing } from '../partial-answers.ts';
+import { quantityOptionParser } from '../quantity-options.ts';
 
 const WATCH_EVERY_MS = 1000;
 /** Groups described at the same time. */
@@ -23,11 +23,11 @@ export const withWatchOptions = (command: Command): Command =>
     .option(
       '--every <ms>',
       'time between refreshes',
-      quantityBetween(100, 3_600_000, 'ms'),
+      quantityOptionParser(100, 3_600_000, 'ms'),
       WATCH_EVERY_MS,
     );
 
-export interface Overview {
+export interface WatchableOverview {
   readonly text: string;
   /** What is missing from the overview, because brokers did not answer. */
   readonly gaps: readonly string[];
@@ -36,13 +36,13 @@ export interface Overview {
 export async function showOrWatch(
   context: CommandContext,
   { watch, every }: WatchOptions,
-  look: () => Promise<Overview>,
+  look: () => Promise<WatchableOverview>,
 ): Promise<void> {
   const { out } = context;
   if (watch !== true) {
     const { text, gaps } = await look();
     if (text !== '') out.verbatimLine(text);
-    return checkComplete(gaps);
+    return checkNoAnswerMissing(gaps);
   }
   const show = await liveDisplay(context);
   while (!context.signal.aborted && out.open) {
@@ -50,7 +50,7 @@ export async function showOrWatch(
     try {
       const { text, gaps } = await look();
       if (text !== '') parts.push(text);
-      checkComplete(gaps);
+      checkNoAnswerMissing(gaps);
     } catch (thrown) {
       // Show an error and keep refreshing: it may be temporary, as during a coordinator failover.
       const error = messageOf(thrown);

@@ -1,13 +1,13 @@
 /** Shows why readers do not move, in the same words for groups, queues and stream applications. */
 import type { QueueStall, ReaderProblem, ReaderReport } from '@relevo/client';
-import { problemText } from '@relevo/domain/reader-report';
+import { consumerProblemText } from '@relevo/domain/reader-report';
 import type { Style } from '../style.ts';
 import { durationText, plural } from '../units.ts';
 
 /** Returns for example `hanging for 35 s: orders-1 at offset 7: handler has not returned`. */
-export const problemLine = (
+export const memberProblemLine = (
   problem: Pick<ReaderProblem, 'cause' | 'forMs'> & Partial<ReaderProblem>,
-): string => `${problem.cause} for ${durationText(problem.forMs)}: ${problemText(problem)}`;
+): string => `${problem.cause} for ${durationText(problem.forMs)}: ${consumerProblemText(problem)}`;
 
 /** Returns a paragraph with a member's problems, or none if it reports none. */
 export function memberProblemLines(
@@ -17,9 +17,10 @@ export function memberProblemLines(
 ): string[] {
   if (report === undefined || report.problems.length === 0) return [];
   return [
-    [style.red(`${who} reports that it is stalled:`), ...report.problems.map(problemLine)].join(
-      '\n  ',
-    ),
+    [
+      style.red(`${who} reports that it is stalled:`),
+      ...report.problems.map(memberProblemLine),
+    ].join('\n  '),
   ];
 }
 
@@ -37,7 +38,7 @@ export function memberNotes(report: ReaderReport | undefined): string[] {
 }
 
 /** Says what can be done about the job that holds up a partition of a queue. */
-export const stallAdvice = ({ cause }: Pick<QueueStall, 'cause'>): string =>
+export const stalledJobAdvice = ({ cause }: Pick<QueueStall, 'cause'>): string =>
   cause === 'unavailable'
     ? 'check that the dead-letter topic exists, and can be written'
     : 'let the job finish, or end it with "relevo queue cancel"';

@@ -1,22 +1,22 @@
 /** Options and output of `group reset-offsets` and `queue reset`. */
 import { Option, type Command } from 'commander';
 import type { OffsetReset, ResetOffset, ResetPosition, TopicPartitions } from '@relevo/client';
-import { integerBetween } from '../context.ts';
+import { integerOptionParser } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
 import { formatTable, type Output } from '../output.ts';
-import { checkPosition } from '../position.ts';
+import { checkLogPositionOption } from '../position.ts';
 import { withErrorMessage } from '../steps.ts';
 import { noteParsedTime } from '../time.ts';
-import { parseTopicPartitions, type ResetTarget } from './reset-options.ts';
+import { parseTopicPartitions, type OffsetResetTargetFlags } from './reset-options.ts';
 
 const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
 
-export interface ResetOptions extends ResetTarget {
+export interface OffsetResetFlags extends OffsetResetTargetFlags {
   readonly topic?: readonly TopicPartitions[];
   readonly execute?: boolean;
 }
 
-export const withResetOptions = (command: Command): Command =>
+export const withOffsetResetOptions = (command: Command): Command =>
   command
     .option(
       '--to <position>',
@@ -25,7 +25,7 @@ export const withResetOptions = (command: Command): Command =>
     .option(
       '--shift-by <n>',
       'move by n records; negative: back',
-      integerBetween(-OFFSET_MAX, OFFSET_MAX),
+      integerOptionParser(-OFFSET_MAX, OFFSET_MAX),
     )
     .option(
       '--by-duration <duration>',
@@ -43,24 +43,24 @@ export const topicOption = (): Option =>
     parseTopicPartitions(text),
   ]);
 
-export const noteResetTime = (
+export const noteOffsetResetTime = (
   out: Output,
-  { to, byDuration }: ResetTarget,
+  { to, byDuration }: OffsetResetTargetFlags,
   position: ResetPosition,
 ): void =>
   noteParsedTime(out, to === undefined ? `--by-duration ${byDuration}` : `--to ${to}`, position);
 
 /** Resets the offsets of a group or queue with `reset`, unless a dry run shows a mistaken time or a partial change. */
-export async function checkedReset(
+export async function resetOffsetsAfterDryRun(
   request: OffsetReset,
   reset: (request: OffsetReset) => Promise<readonly ResetOffset[]>,
 ): Promise<readonly ResetOffset[]> {
   const { to, execute } = request;
   const plan = (): Promise<readonly ResetOffset[]> => reset({ ...request, execute: false });
-  await checkPosition('--to', to, async () => plannedOffsets(await plan()));
+  await checkLogPositionOption('--to', to, async () => plannedResetOffsets(await plan()));
   // The SDK shifts the partitions that it can. All other resets are atomic.
   if (execute === true && typeof to === 'object' && 'shiftBy' in to) {
-    const refusal = firstResetError(await plan());
+    const refusal = firstOffsetResetError(await plan());
     if (refusal !== undefined)
       throw withErrorMessage(refusal, (message) => `${message}; nothing was changed`);
   }
@@ -68,19 +68,23 @@ export async function checkedReset(
 }
 
 /** The planned offsets of a reset. Where the wanted offset is past the end of the log, the plan has that end. */
-export const plannedOffsets = (plan: readonly ResetOffset[]): number[] =>
+export const plannedResetOffsets = (plan: readonly ResetOffset[]): number[] =>
   plan.map(({ after = Infinity }) => after);
 
 /** The error of the first partition whose offset cannot be moved. */
-export const firstResetError = (plan: readonly ResetOffset[]): Error | undefined =>
+export const firstOffsetResetError = (plan: readonly ResetOffset[]): Error | undefined =>
   plan.find(({ error }) => error !== undefined)?.error;
 
-export interface ResetResult {
+export interface GroupOffsetResetResult {
   readonly group: string;
   readonly offsets: readonly ResetOffset[];
 }
 
-export function showReset(out: Output, resets: readonly ResetResult[], execute: boolean): ExitCode {
+export function printOffsetResets(
+  out: Output,
+  resets: readonly GroupOffsetResetResult[],
+  execute: boolean,
+): ExitCode {
   const all = resets.flatMap(({ group, offsets }) =>
     offsets.map((offset) => ({ group, ...offset })),
   );

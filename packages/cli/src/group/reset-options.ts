@@ -1,10 +1,10 @@
 /** Parses the options of `group reset-offsets` that select the partitions and their new offsets. */
 import type { ResetPosition, TopicPartitions } from '@relevo/client';
 import { usageError } from '../exit-codes.ts';
-import { parsePosition } from '../position.ts';
+import { parseLogPositionOption } from '../position.ts';
 import { durationOption } from '../quantity-options.ts';
 
-export interface ResetTarget {
+export interface OffsetResetTargetFlags {
   readonly to?: string;
   readonly shiftBy?: number;
   readonly byDuration?: string;
@@ -12,7 +12,7 @@ export interface ResetTarget {
 
 /** Returns where to reset offsets to. Exactly one of --to, --shift-by and --by-duration must be given. */
 export function resetPosition(
-  { to, shiftBy, byDuration }: ResetTarget,
+  { to, shiftBy, byDuration }: OffsetResetTargetFlags,
   nowMs: number,
 ): ResetPosition {
   const given = [to, shiftBy, byDuration].filter((option) => option !== undefined);
@@ -25,7 +25,7 @@ export function resetPosition(
   if (shiftBy !== undefined) return { shiftBy };
   if (byDuration !== undefined)
     return { timestamp: nowMs - durationOption(byDuration, '--by-duration') };
-  return parsePosition(to ?? '', nowMs, '--to');
+  return parseLogPositionOption(to ?? '', nowMs, '--to');
 }
 
 /** Parses a value of --topic, such as `orders` or `orders:0,3`. */

@@ -9,7 +9,7 @@ import { readConfig } from '@relevo/node/config/config-file';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
-import { readBrokerConfig, type PlannedCluster } from './layout.ts';
+import { readBrokerConfig, type PlannedLocalCluster } from './layout.ts';
 
 const PROBE_TIMEOUT_MS = 10_000;
 const KEYS = [
@@ -24,10 +24,10 @@ const KEYS = [
   'archive.secret.file',
 ] as const;
 
-export type StoreSettings = Pick<NodeConfig, (typeof KEYS)[number]>;
+export type LocalObjectStoreSettings = Pick<NodeConfig, (typeof KEYS)[number]>;
 
 /** The default archive directory is beside the data directory, so that it outlasts that directory. */
-const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-archive`;
+const defaultStore = ({ directory }: PlannedLocalCluster): string => `${directory}-archive`;
 
 /**
  * Returns the object store settings for a local cluster, or undefined if it has no store. It also
@@ -35,16 +35,20 @@ const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-ar
  */
 export async function planObjectStore(
   { host, out }: CommandContext,
-  cluster: PlannedCluster,
+  cluster: PlannedLocalCluster,
   option: string | true | undefined,
-): Promise<StoreSettings | undefined> {
+): Promise<LocalObjectStoreSettings | undefined> {
   const kept = (cluster.isNew ? [] : cluster.brokers)
     .map(({ configFile }) => readBrokerConfig(configFile, host.env))
     .find((config) => config?.['archive.store']);
   if (kept === undefined && option === undefined) return undefined;
   if (kept === undefined && cluster.runBy !== undefined)
     throw usageError('a running cluster cannot get a store: stop it, and start it with --archive');
-  const { openStore, probeStore, s3Settings } = await import('@relevo/server/machine-setup');
+  const {
+    openArchiveObjectStore: openStore,
+    probeObjectStore: probeStore,
+    s3Settings,
+  } = await import('@relevo/server/machine-setup');
   try {
     const variable = host.env['RELEVO_ARCHIVE_STORE'];
     const config = kept ?? configWith(cluster, host.env, variable ?? option);
@@ -88,7 +92,7 @@ export async function planObjectStore(
 
 /** Returns a broker config that uses this object store. For a new cluster, required settings get dummy values. */
 function configWith(
-  cluster: PlannedCluster,
+  cluster: PlannedLocalCluster,
   variables: CommandContext['host']['env'],
   store: string | true | undefined,
 ): NodeConfig {
@@ -112,7 +116,10 @@ function configWith(
 }
 
 /** Adds the `archive.*` settings to each broker's configuration file that has no store yet. */
-export function writeObjectStoreSettings(cluster: PlannedCluster, settings: StoreSettings): void {
+export function writeObjectStoreSettings(
+  cluster: PlannedLocalCluster,
+  settings: LocalObjectStoreSettings,
+): void {
   for (const { configFile } of cluster.brokers) {
     if (readBrokerConfig(configFile)?.['archive.store'] !== '') continue;
     let text = decodeTextFile(readFileSync(configFile));

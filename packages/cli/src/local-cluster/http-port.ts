@@ -11,7 +11,10 @@ export function httpUrlOf({ configFile, http }: LocalBroker, env: ProcessHost['e
 }
 
 /** Returns lines to print with the web console's URL or, if the console is off, how to enable it. */
-export function consoleLines({ brokers, secure }: LocalCluster, env: ProcessHost['env']): string[] {
+export function webConsoleUrlLines(
+  { brokers, secure }: LocalCluster,
+  env: ProcessHost['env'],
+): string[] {
   const serving = brokers.find(({ configFile }) => readBrokerConfig(configFile, env)?.['http.api']);
   if (serving === undefined) {
     const tls = secure ? ' and ",http:SASL_SSL" to its listener.security.protocol.map' : '';

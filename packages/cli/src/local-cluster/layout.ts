@@ -35,22 +35,22 @@ import { readConfig } from '@relevo/node/config/config-file';
 import { ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import { decommissionMarkerFile } from '@relevo/node/lifecycle/decommission-marker';
-import { dataEntries, wrongOwnerText } from '@relevo/runtime/data-entries';
+import { listDataDirectory, wrongFileOwnerMessage } from '@relevo/runtime/data-entries';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
 import { connectionArguments } from '../printed-commands.ts';
-import { withMqtt, writeMqttListener } from './mqtt-ports.ts';
+import { withMqttListeners, writeMqttListener } from './mqtt-ports.ts';
 import type { MqttOptions } from './mqtt-ports.ts';
 import {
-  isClusterFile,
+  isLocalClusterFile,
   listClusterDirectory,
   removeFiles,
-  shapeOfConfigs,
-  type ClusterShape,
+  clusterShapeFromConfigs,
+  type LocalClusterShape,
 } from './own-files.ts';
 import { makeSecretFile } from './secret-file.ts';
-import { SecureFiles, secureSettings } from './secure-files.ts';
+import { LocalClusterSecurityFiles, secureLocalBrokerSettings } from './secure-files.ts';
 
-export const BROKERS_DEFAULT = 3;
+export const LOCAL_BROKER_COUNT_DEFAULT = 3;
 export const BROKERS_MAX = 32;
 /**
  * gRPC port of the first broker. Kafka clients use the port before it, HTTP the one after it; each further
@@ -79,14 +79,14 @@ export interface LocalCluster {
   readonly clusterId: string;
   readonly port: number;
   /** The cluster's certificates and admin password, or undefined if it was created without --secure. */
-  readonly secure: SecureFiles | undefined;
+  readonly secure: LocalClusterSecurityFiles | undefined;
   /** The brokers, except those that were decommissioned. */
   readonly brokers: readonly LocalBroker[];
 }
 
-export interface LayoutOptions extends MqttOptions {
+export interface LocalClusterLayoutOptions extends MqttOptions {
   readonly directory: string;
-  /** The number of brokers. Default: as many as exist, or `BROKERS_DEFAULT`. A higher number adds brokers. */
+  /** The number of brokers. Default: as many as exist, or `LOCAL_BROKER_COUNT_DEFAULT`. A higher number adds brokers. */
   readonly brokers?: number | undefined;
   readonly port?: number | undefined;
   /** A new cluster spreads its brokers over this many zones. */
@@ -109,7 +109,7 @@ interface Description {
 }
 
 /** The local cluster that `relevo start` is about to run. Its files may not have been written yet. */
-export interface PlannedCluster extends LocalCluster {
+export interface PlannedLocalCluster extends LocalCluster {
   /** Whether the directory contains no cluster yet, or one that is to be deleted. */
   readonly isNew: boolean;
   /** The files of the cluster that a new one replaces, relative to the directory. */
@@ -126,7 +126,7 @@ export interface PlannedCluster extends LocalCluster {
 }
 
 /** Works out the brokers, ports and paths for `relevo start`, without writing files. Throws if it cannot start. */
-export function planLayout(options: LayoutOptions): PlannedCluster {
+export function planLocalCluster(options: LocalClusterLayoutOptions): PlannedLocalCluster {
   const directory = resolve(options.directory);
   refuseForeign(directory);
   const runBy = runnerOf(directory);
@@ -136,7 +136,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
   const isNew = found === undefined;
   const brokerOf = (id: number): LocalBroker => localBroker(directory, port, id, isNew);
   const present = idsUpTo(lastId).filter((id) => isNew || !existsSync(removedFile(directory, id)));
-  const secure = description.secure === true ? new SecureFiles(directory) : undefined;
+  const secure = description.secure === true ? new LocalClusterSecurityFiles(directory) : undefined;
   const wanted = options.brokers ?? present.length;
   if (wanted < present.length) {
     throw usageError(
@@ -146,7 +146,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
     );
   }
   const ids = [...present, ...idsToAdd(directory, lastId, wanted - present.length)];
-  const brokers = withMqtt(ids.map(brokerOf), lastId, options);
+  const brokers = withMqttListeners(ids.map(brokerOf), lastId, options);
   const added = brokers.slice(present.length);
   if (runBy !== undefined && added.length === 0) {
     throw new CommandError(
@@ -177,7 +177,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
  */
 export function localConnectionOptions(
   [first]: readonly LocalBroker[],
-  secure?: SecureFiles,
+  secure?: LocalClusterSecurityFiles,
 ): string {
   const address = first && { bootstrap: first.grpc.replace(HOST, 'localhost') };
   return connectionArguments({ ...address, ...secure?.loginOptions() }).join(' ');
@@ -226,7 +226,7 @@ export function brokersAddedAfter(
     .map((id) => localBroker(directory, port, id, false));
 }
 
-export const markRemoved = ({ directory }: LocalCluster, id: number): void =>
+export const markBrokerDecommissioned = ({ directory }: LocalCluster, id: number): void =>
   writeFileSync(
     removedFile(directory, id),
     `Broker ${id} was decommissioned. Its other files can be deleted.\n`,
@@ -272,7 +272,10 @@ export function readBrokerConfig(
  * Throws if a broker's data directory is outside the cluster's directory. This happens when a cluster was
  * moved or copied and its configuration still has the old path. Changes nothing.
  */
-export function refuseDataElsewhere(cluster: PlannedCluster, environment: Environment): void {
+export function refuseDataDirOutsideCluster(
+  cluster: PlannedLocalCluster,
+  environment: Environment,
+): void {
   if (cluster.isNew) return;
   if (environment['RELEVO_LOG_DIR'] !== undefined) {
     throw new CommandError(
@@ -316,8 +319,8 @@ const realPath = (path: string): string =>
  * Creates a local cluster's missing files. For a new cluster, it removes the old one first. The
  * callback `amend` can edit the brokers' config files before any broker is started from them.
  */
-export function writeLayout(
-  cluster: PlannedCluster,
+export function writeLocalClusterFiles(
+  cluster: PlannedLocalCluster,
   environment: Environment = {},
   amend?: () => void,
 ): void {
@@ -355,7 +358,7 @@ export function writeLayout(
  * off, or if an environment variable sets the listen address, which may expose the API to other
  * hosts.
  */
-function getsApi({ isNew, brokers }: PlannedCluster, environment: Environment): boolean {
+function getsApi({ isNew, brokers }: PlannedLocalCluster, environment: Environment): boolean {
   if ((environment['RELEVO_LISTENER_HTTP'] ?? environment['RELEVO_LISTENER_ANY']) !== undefined)
     return false;
   return isNew || brokers.some(({ configFile }) => readBrokerConfig(configFile)?.['http.api']);
@@ -376,8 +379,12 @@ const removedFile = (directory: string, id: number): string =>
   join(directory, `broker-${id}.removed`);
 const pidFile = (directory: string): string => join(directory, 'running.pid');
 
-function newDescription(options: LayoutOptions): Description {
-  const { zones, brokers = Math.max(BROKERS_DEFAULT, zones ?? 0), port = PORT_DEFAULT } = options;
+function newDescription(options: LocalClusterLayoutOptions): Description {
+  const {
+    zones,
+    brokers = Math.max(LOCAL_BROKER_COUNT_DEFAULT, zones ?? 0),
+    port = PORT_DEFAULT,
+  } = options;
   if (zones !== undefined && zones > brokers) {
     throw usageError(`--zones ${zones} needs at least ${zones} brokers, not --brokers ${brokers}`);
   }
@@ -385,7 +392,10 @@ function newDescription(options: LayoutOptions): Description {
   return { clusterId, brokers, zones, port, secure: options.secure === true };
 }
 
-function foundDescription(directory: string, options: LayoutOptions): Description | undefined {
+function foundDescription(
+  directory: string,
+  options: LocalClusterLayoutOptions,
+): Description | undefined {
   const path = descriptionFile(directory);
   if (!existsSync(path)) return undefined;
   const found = readDescription(path);
@@ -451,7 +461,8 @@ function refuseForeign(directory: string): void {
     throw usageError(`--data ${directory} is a file; use a directory`);
   }
   const hasDescription = existsSync(descriptionFile(directory));
-  if (hasDescription ? shapesIn(directory).length > 0 : dataEntries(directory).length === 0) return;
+  if (hasDescription ? shapesIn(directory).length > 0 : listDataDirectory(directory).length === 0)
+    return;
   const why = hasDescription
     ? 'has a cluster.json that Relevo has not written'
     : 'is not empty and has no cluster.json';
@@ -461,21 +472,24 @@ function refuseForeign(directory: string): void {
 }
 
 /** What cluster.json and the brokers' config files say about the cluster here. Either may be damaged. */
-function shapesIn(directory: string): ClusterShape[] {
-  const shapes = [parsedDescription(descriptionFile(directory)), shapeOfConfigs(directory)];
+function shapesIn(directory: string): LocalClusterShape[] {
+  const shapes = [
+    parsedDescription(descriptionFile(directory)),
+    clusterShapeFromConfigs(directory),
+  ];
   return shapes.filter((shape) => typeof shape === 'object');
 }
 
 /** Sorts the files that a new cluster finds. Throws if it would take over one that Relevo has not written. */
 function filesBefore(
   directory: string,
-  next: ClusterShape,
-): Pick<PlannedCluster, 'oldFiles' | 'foreignFiles'> {
+  next: LocalClusterShape,
+): Pick<PlannedLocalCluster, 'oldFiles' | 'foreignFiles'> {
   const shapes = shapesIn(directory);
   const names = listClusterDirectory(directory);
-  const oldFiles = names.filter((name) => shapes.some((shape) => isClusterFile(shape, name)));
+  const oldFiles = names.filter((name) => shapes.some((shape) => isLocalClusterFile(shape, name)));
   const foreignFiles = names.filter((name) => !oldFiles.includes(name));
-  const taken = foreignFiles.filter((name) => isClusterFile(next, name));
+  const taken = foreignFiles.filter((name) => isLocalClusterFile(next, name));
   if (taken.length === 0) return { oldFiles, foreignFiles };
   throw usageError(
     `the new cluster needs the names of files in ${directory} that Relevo has not written: ${taken.join(', ')}; ` +
@@ -492,7 +506,9 @@ function refuseOtherOwner(directory: string, brokers: readonly LocalBroker[]): v
     } catch (thrown) {
       const isDenied = thrown instanceof Error && 'code' in thrown && thrown.code === 'EACCES';
       if (isDenied && existsSync(path))
-        throw new CommandError(`${wrongOwnerText(path, directory)}, or choose another --data`);
+        throw new CommandError(
+          `${wrongFileOwnerMessage(path, directory)}, or choose another --data`,
+        );
     }
   }
 }
@@ -518,7 +534,7 @@ function keepLogShort(path: string): void {
 }
 
 /** Returns the text of a broker's config file. Paths are relative, so the cluster's directory can be moved. */
-function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolean): string {
+function configText(cluster: PlannedLocalCluster, broker: LocalBroker, hasApi: boolean): string {
   // Use the cluster's initial size, so that brokers added later get the same topic defaults as the
   // first ones.
   const size = cluster.founders;
@@ -545,7 +561,7 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     'log.dir': `broker-${broker.id}`,
     // A cluster that was created without a secret stays without one.
     ...(existsSync(join(cluster.directory, SECRET_FILE)) && { 'cluster.secret.file': SECRET_FILE }),
-    ...(cluster.secure && secureSettings(hasApi)),
+    ...(cluster.secure && secureLocalBrokerSettings(hasApi)),
     'default.replication.factor': Math.min(size, 3),
     'min.insync.replicas': size >= 3 ? 2 : 1,
     ...(cluster.zones !== undefined && localZoneSettings(broker.id, cluster.zones)),

@@ -1,22 +1,22 @@
 /** Brokers that join or leave a local cluster while it runs. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
-import { listText } from '@relevo/base/list-text';
+import { joinAsProseList } from '@relevo/base/list-text';
 import { quoteForShell } from '@relevo/base/shell-words';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { durationText } from '../units.ts';
 import { httpUrlOf } from './http-port.ts';
-import { localConnectionOptions, markRemoved } from './layout.ts';
-import type { LocalCluster, PlannedCluster } from './layout.ts';
+import { localConnectionOptions, markBrokerDecommissioned } from './layout.ts';
+import type { LocalCluster, PlannedLocalCluster } from './layout.ts';
 import { isReadyOverHttp, brokerExitText, type BrokerProcess } from './processes.ts';
 
 const POLL_MS = 50;
 
 /** Waits until the added brokers are ready. The `relevo start` process that runs the cluster launches them. */
-export async function untilJoined(
+export async function untilAddedBrokersReady(
   { host, out, signal }: CommandContext,
-  cluster: PlannedCluster,
+  cluster: PlannedLocalCluster,
   timeoutMs: number,
 ): Promise<void> {
   const endMs = performance.now() + timeoutMs;
@@ -33,11 +33,11 @@ export async function untilJoined(
       await delay(POLL_MS, undefined, { signal });
     }
   }
-  out.line(joinedText(cluster));
+  out.line(addedBrokersMessage(cluster));
 }
 
-export function joinedText({ added, brokers, secure }: PlannedCluster): string {
-  const ids = listText(
+export function addedBrokersMessage({ added, brokers, secure }: PlannedLocalCluster): string {
+  const ids = joinAsProseList(
     added.map(({ id }) => id),
     'and',
   );
@@ -61,7 +61,7 @@ export async function reportBrokerExit(
   const others = processes.filter(({ running }) => running).map(({ broker }) => broker);
   if (one.wasDecommissioned) {
     try {
-      markRemoved(cluster, id);
+      markBrokerDecommissioned(cluster, id);
     } catch (error) {
       // A full disk must not stop the other brokers. At the next start, this one ends by itself.
       out.note(`could not note that broker ${id} has left: ${messageOf(error)}`);

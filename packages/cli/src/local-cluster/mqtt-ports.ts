@@ -25,7 +25,7 @@ interface Addresses {
  * Returns the brokers with the MQTT listeners that --mqtt or --mqtt-port ask for. If the cluster
  * already serves MQTT, added brokers (ids above `lastId`) get one even without those options.
  */
-export function withMqtt<Broker extends Addresses>(
+export function withMqttListeners<Broker extends Addresses>(
   brokers: readonly Broker[],
   lastId: number,
   { mqtt, mqttPort }: MqttOptions,

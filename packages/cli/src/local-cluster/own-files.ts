@@ -5,7 +5,7 @@
 import { existsSync, lstatSync, readFileSync, rmSync, rmdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeTextFile } from '@relevo/base/text-files';
-import { dataEntries } from '@relevo/runtime/data-entries';
+import { listDataDirectory } from '@relevo/runtime/data-entries';
 
 const CLUSTER_FILE = /^(cluster\.json(\.new)?|cluster-secret(\.\d+\.new)?|running\.pid)$/;
 const BROKER_FILE = /^broker-([1-9]\d*)(\.yaml|\.log|\.log\.1|\.removed)?$/;
@@ -13,14 +13,17 @@ const SECURE_FILE =
   /^secure\/((ca|broker)\.(pem|key)|admin-password(\.\d+\.new)?|kcat\.conf|client\.properties)$/;
 
 /** What decides which files a cluster has. */
-export interface ClusterShape {
+export interface LocalClusterShape {
   /** The highest broker id. */
   readonly brokers: number;
   readonly secure?: boolean;
 }
 
 /** Whether a cluster of this shape has a file of this name. */
-export function isClusterFile({ brokers, secure = false }: ClusterShape, name: string): boolean {
+export function isLocalClusterFile(
+  { brokers, secure = false }: LocalClusterShape,
+  name: string,
+): boolean {
   const id = Number(BROKER_FILE.exec(name)?.[1]);
   return CLUSTER_FILE.test(name) || id <= brokers || (secure && SECURE_FILE.test(name));
 }
@@ -28,15 +31,18 @@ export function isClusterFile({ brokers, secure = false }: ClusterShape, name: s
 /** The names in the directory, and those in its folder `secure/`. Empty folders are left out. */
 export function listClusterDirectory(directory: string): string[] {
   if (!existsSync(directory)) return [];
-  return dataEntries(directory).flatMap((name) => {
+  return listDataDirectory(directory).flatMap((name) => {
     if (!isFolder(join(directory, name))) return name;
-    if (name === 'secure') return dataEntries(join(directory, name)).map((one) => `secure/${one}`);
-    return BROKER_FILE.test(name) && dataEntries(join(directory, name)).length === 0 ? [] : name;
+    if (name === 'secure')
+      return listDataDirectory(join(directory, name)).map((one) => `secure/${one}`);
+    return BROKER_FILE.test(name) && listDataDirectory(join(directory, name)).length === 0
+      ? []
+      : name;
   });
 }
 
 /** The shape according to the brokers' config files, or undefined if `relevo start` has written none. */
-export function shapeOfConfigs(directory: string): ClusterShape | undefined {
+export function clusterShapeFromConfigs(directory: string): LocalClusterShape | undefined {
   const configs = listClusterDirectory(directory).flatMap((name) => {
     const [, id, ending] = BROKER_FILE.exec(name) ?? [];
     if (ending !== '.yaml') return [];
@@ -54,7 +60,7 @@ export function shapeOfConfigs(directory: string): ClusterShape | undefined {
 export function removeFiles(directory: string, names: readonly string[]): void {
   for (const path of names.map((name) => join(directory, name))) {
     if (isFolder(path)) {
-      for (const name of dataEntries(path)) rmSync(join(path, name), { recursive: true });
+      for (const name of listDataDirectory(path)) rmSync(join(path, name), { recursive: true });
       removeIfEmpty(path);
     } else rmSync(path, { force: true });
   }

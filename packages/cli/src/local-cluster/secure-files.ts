@@ -10,7 +10,7 @@ import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SecurityOptions } from '@relevo/client';
-import { createCertificate, type Identity } from '@relevo/runtime/certificate-authority';
+import { createCertificate, type CertificateAndKey } from '@relevo/runtime/certificate-authority';
 import type { ConnectionFlags } from '../printed-commands.ts';
 import { readPemFile, readSecretFile } from '../security/secret-input.ts';
 import { quoteForShell } from '@relevo/base/shell-words';
@@ -19,7 +19,7 @@ import { makeSecretFile } from './secret-file.ts';
 const RENEWAL_MS = 30 * 86_400_000;
 const PASSWORD = 'admin-password';
 
-export const secureSettings = (hasApi: boolean): Readonly<Record<string, string>> => ({
+export const secureLocalBrokerSettings = (hasApi: boolean): Readonly<Record<string, string>> => ({
   'listener.security.protocol.map': hasApi ? 'default:SASL_SSL,http:SASL_SSL' : 'default:SASL_SSL',
   'ssl.certificate.location': 'secure/broker.pem',
   'ssl.key.location': 'secure/broker.key',
@@ -27,7 +27,7 @@ export const secureSettings = (hasApi: boolean): Readonly<Record<string, string>
   'sasl.admin.password.file': `secure/${PASSWORD}`,
 });
 
-export class SecureFiles {
+export class LocalClusterSecurityFiles {
   readonly #folder: string;
 
   constructor(dataDirectory: string) {
@@ -128,7 +128,7 @@ export class SecureFiles {
     );
   }
 
-  #keep(name: string, { cert, key }: Identity): void {
+  #keep(name: string, { cert, key }: CertificateAndKey): void {
     this.#writeSecret(`${name}.key`, [key.trim()]);
     writeFileSync(this.#path(`${name}.pem`), cert);
   }

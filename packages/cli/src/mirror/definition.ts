@@ -2,10 +2,10 @@
 import { Option, type Command } from 'commander';
 import type { MirrorDefinition, MirrorStatus } from '@relevo/client';
 import { readClientProperties } from '../client-properties.ts';
-import { integerBetween, type ProcessHost } from '../context.ts';
+import { integerOptionParser, type ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
-import { quantityBetween } from '../quantity-options.ts';
+import { quantityOptionParser } from '../quantity-options.ts';
 
 const FIELDS = {
   topics: 'topics',
@@ -19,7 +19,7 @@ const FIELDS = {
   refresh: 'refreshMs',
 };
 
-export interface DefinitionOptions extends Readonly<Record<string, unknown>> {
+export interface MirrorDefinitionFlags extends Readonly<Record<string, unknown>> {
   readonly from?: readonly string[];
   readonly commandConfig?: string;
   readonly registry?: string | false;
@@ -39,9 +39,10 @@ export function patternList(text: string, before?: readonly string[]): readonly 
   throw usageError(`a pattern is a regular expression: write "${meant}" for "${glob}"`);
 }
 
-const rate = (text: string): number => quantityBetween(0, 1e12, 'bytes')(text.replace(/\/s$/, ''));
+const rate = (text: string): number =>
+  quantityOptionParser(0, 1e12, 'bytes')(text.replace(/\/s$/, ''));
 
-export const withDefinitionOptions = (command: Command): Command =>
+export const withMirrorDefinitionOptions = (command: Command): Command =>
   command
     .addHelpText('after', '\n"TLS and login" is for this cluster, --command-config for the source.')
     .option('--from <addresses>', "host:port of some of the source's Kafka listeners", commaList)
@@ -66,17 +67,21 @@ export const withDefinitionOptions = (command: Command): Command =>
     )
     .option('--no-registry', 'do not copy schemas')
     .option('--rate <bytes>', 'read at most this much per second, such as 50MiB; 0: no limit', rate)
-    .option('--replication-factor <n>', 'for new topics; 0: the default', integerBetween(0, 32_767))
+    .option(
+      '--replication-factor <n>',
+      'for new topics; 0: the default',
+      integerOptionParser(0, 32_767),
+    )
     .option(
       '--refresh <duration>',
       'how often to look for new topics, settings and group offsets (default: 5s)',
-      quantityBetween(0, 3_600_000, 'ms'),
+      quantityOptionParser(0, 3_600_000, 'ms'),
     );
 
 /** Builds a mirror's definition from CLI options. When altering a mirror, `stored` supplies omitted values. */
 export async function mirrorDefinitionFrom(
   { env }: ProcessHost,
-  given: DefinitionOptions,
+  given: MirrorDefinitionFlags,
   stored?: MirrorStatus['definition'],
 ): Promise<{ readonly parts: MirrorDefinition; readonly warnings: readonly string[] }> {
   const { from, commandConfig: path, registry: url } = given;

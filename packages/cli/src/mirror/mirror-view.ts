@@ -2,7 +2,7 @@
  * Formats the output of `relevo mirror`. Much of the text comes from the source cluster, so callers
  * must first escape control characters with `escapeControlCharactersDeep`.
  */
-import { COMMAND_MARK } from '@relevo/base/shell-words';
+import { SHELL_COMMAND_LINE_PREFIX } from '@relevo/base/shell-words';
 import type {
   MirroredTopicStatus,
   MirrorPlan,
@@ -28,8 +28,8 @@ export function mirrorPlanText(
       : []),
     ...(groups.length > 0 ? [`with the offsets of ${namesText(groups, 'group')}`] : []),
     ...warnings.map((warning) =>
-      warning.startsWith(COMMAND_MARK)
-        ? `  ${warning.slice(COMMAND_MARK.length)}`
+      warning.startsWith(SHELL_COMMAND_LINE_PREFIX)
+        ? `  ${warning.slice(SHELL_COMMAND_LINE_PREFIX.length)}`
         : `${style.yellow('warning:')} ${warning}`,
     ),
     ...blockers.map((blocker) => `${style.red('blocked:')} ${blocker}`),
@@ -111,7 +111,7 @@ export function mirrorVerdictText(partitions: readonly VerifiedPartition[], styl
     : `${style.yellow('equal so far, but behind')}: ${compared}; the source has ${plural(lag, 'more offset')}`;
 }
 
-export function failoverText(topics: readonly MirroredTopicStatus[], style: Style): string {
+export function mirrorFailoverText(topics: readonly MirroredTopicStatus[], style: Style): string {
   const partitions = topics.flatMap((topic) =>
     topic.partitions.map((one) => ({ ...one, id: `${topic.name}-${one.partition}` })),
   );
@@ -156,7 +156,7 @@ function handoverLines(topics: readonly MirroredTopicStatus[]): string[] {
           `transactions may be torn, since all that was copied stays in ${namesText(inexact, 'topic')}`,
         ]
       : []),
-    ...savedRecordsOf(topics).map(savedRecordsText),
+    ...mirrorSavedRecordsOf(topics).map(mirrorSavedRecordsText),
     ...handovers.flatMap(({ notes }) => notes),
   ];
 }
@@ -170,14 +170,14 @@ interface Saved {
   readonly records: number;
 }
 
-export const savedRecordsOf = (topics: readonly MirroredTopicStatus[]): Saved[] =>
+export const mirrorSavedRecordsOf = (topics: readonly MirroredTopicStatus[]): Saved[] =>
   topics.flatMap(({ name: topic, handover }) =>
     handover?.savedTopic
       ? { topic, savedTopic: handover.savedTopic, records: handover.savedRecords }
       : [],
   );
 
-export const savedRecordsText = ({ topic, savedTopic, records }: Saved): string =>
+export const mirrorSavedRecordsText = ({ topic, savedTopic, records }: Saved): string =>
   `${topic}: saved ${plural(records, 'record')} in topic ${savedTopic}`;
 
 export const namesText = (names: readonly string[], kind: string): string =>

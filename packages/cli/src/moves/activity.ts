@@ -4,12 +4,12 @@ import { RpcError } from '@relevo/base/ports';
 import type { ListedMoves, MovePlan } from '@relevo/client';
 import {
   decommissionLines,
-  movesSummary,
+  replicaMovesSummary,
   movePlanSummary,
   stalledMoveLines,
 } from './moves-view.ts';
 
-export interface MoveActivity {
+export interface ReplicaMoveActivity {
   readonly listed?: ListedMoves;
   /** The reassignments that the balancer proposes. Set only in its mode `suggest`, and while none are running. */
   readonly suggestion?: MovePlan;
@@ -24,7 +24,7 @@ const isIdle = ({ moves, waiting, decommissions, rebalancing }: ListedMoves): bo
 export async function fetchMoveActivity(ask: {
   readonly list: () => Promise<ListedMoves>;
   readonly plan: () => Promise<MovePlan>;
-}): Promise<MoveActivity> {
+}): Promise<ReplicaMoveActivity> {
   let listed: ListedMoves | undefined;
   try {
     listed = await ask.list();
@@ -48,12 +48,12 @@ const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;
 
 /** Describes the running or suggested moves. A balanced cluster gets no lines. */
-export function moveActivityLines({ listed, suggestion, failure }: MoveActivity): string[] {
+export function moveActivityLines({ listed, suggestion, failure }: ReplicaMoveActivity): string[] {
   if (failure !== undefined) return [failure];
   if (suggestion !== undefined && suggestion.moves.length > 0) {
     return [`the balancer suggests ${movePlanSummary(suggestion)}: relevo cluster rebalance`];
   }
   if (listed === undefined || isIdle(listed)) return [];
-  const summary = `${movesSummary(listed)}: relevo cluster moves --watch`;
+  const summary = `${replicaMovesSummary(listed)}: relevo cluster moves --watch`;
   return [summary, ...decommissionLines(listed), ...stalledMoveLines(listed)];
 }

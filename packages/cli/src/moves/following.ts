@@ -5,23 +5,28 @@ import type { Admin, ListedMoves, ProgressOptions } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import type { Output } from '../output.ts';
-import { quantityBetween } from '../quantity-options.ts';
+import { quantityOptionParser } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
-import { bytesLeft, movesSummary, progressBar, stalledMoveLines } from './moves-view.ts';
+import {
+  bytesLeftToMove,
+  replicaMovesSummary,
+  progressBar,
+  stalledMoveLines,
+} from './moves-view.ts';
 
 /** How often a line of progress is printed if the output is not a terminal. */
 export const PROGRESS_LINE_INTERVAL_MS = 5000;
 const DAY_MS = 86_400_000;
 
-export interface MoveOptions {
+export interface ReplicaMoveFlags {
   readonly throttle?: number;
   readonly wait?: boolean;
 }
 
-const bytes = quantityBetween(1, Number.MAX_SAFE_INTEGER, 'bytes');
+const bytes = quantityOptionParser(1, Number.MAX_SAFE_INTEGER, 'bytes');
 
-export const withMoveOptions = (command: Command): Command =>
+export const withReplicaMoveOptions = (command: Command): Command =>
   command
     .option(
       '--throttle <bytes>',
@@ -32,27 +37,27 @@ export const withMoveOptions = (command: Command): Command =>
 
 export const timeoutOption = (): Option =>
   new Option('--timeout <duration>', 'stop waiting after this time, with exit code 1').argParser(
-    quantityBetween(1, DAY_MS, 'ms'),
+    quantityOptionParser(1, DAY_MS, 'ms'),
   );
 
 /** Converts --throttle to the SDK's option. */
-export const throttleOf = ({ throttle = 0 }: MoveOptions): { bytesPerSecond: number } => ({
+export const throttleOf = ({ throttle = 0 }: ReplicaMoveFlags): { bytesPerSecond: number } => ({
   bytesPerSecond: throttle,
 });
 
-export const watchCommand = (context: CommandContext): string =>
+export const suggestedWatchMovesCommand = (context: CommandContext): string =>
   suggestedCommand(context, 'cluster moves --watch');
 
 /** With --wait, waits for the reassignments of `topics` (default: all). Otherwise prints how to watch them. */
 export async function waitForMoves(
   context: CommandContext,
   admin: Admin,
-  { wait }: MoveOptions,
+  { wait }: ReplicaMoveFlags,
   topics: readonly string[] = [],
 ): Promise<void> {
   const { out } = context;
   if (wait !== true) {
-    if (!out.json) out.note(`started; to follow: ${watchCommand(context)}`);
+    if (!out.json) out.note(`started; to follow: ${suggestedWatchMovesCommand(context)}`);
     return;
   }
   const tookMs = await withMoveProgress(context, (options) =>
@@ -74,9 +79,9 @@ export async function withMoveProgress(
   let wasStalled = false;
   const onProgress = (listed: ListedMoves): void => {
     // Measure progress by the remaining work, because finished reassignments are no longer listed.
-    const left = bytesLeft(listed) + listed.moves.length + listed.waiting;
+    const left = bytesLeftToMove(listed) + listed.moves.length + listed.waiting;
     most = Math.max(most, left);
-    const line = `${progressBar(most === 0 ? 0 : 1 - left / most)}  ${movesSummary(listed)}`;
+    const line = `${progressBar(most === 0 ? 0 : 1 - left / most)}  ${replicaMovesSummary(listed)}`;
     const stalls = stalledMoveLines(listed);
     const isDue = performance.now() - lineMs >= PROGRESS_LINE_INTERVAL_MS;
     if (isDue) lineMs = performance.now();
@@ -93,7 +98,9 @@ export async function withMoveProgress(
     await wait({ signal, ...(!out.json && { onProgress }), ...(timeoutMs && { timeoutMs }) });
   } catch (thrown) {
     if (!signal.aborted) throw thrown;
-    throw new CommandError(`stopped waiting; the moves go on: ${watchCommand(context)}`);
+    throw new CommandError(
+      `stopped waiting; the moves go on: ${suggestedWatchMovesCommand(context)}`,
+    );
   }
   out.progressDone();
   return performance.now() - startedMs;

@@ -27,7 +27,7 @@ export const movePlanSummary = ({ moves, bytes, expectedMs }: MovePlan): string 
     : `${plural(moves.length, 'move')}, ${bytesText(bytes)} to copy, about ${secondsText(expectedMs)}`;
 
 /** Formats the running reassignments as a table. Stalled ones come first, because the table has a row limit. */
-export function movesText(listed: ListedMoves, style: Style): string {
+export function replicaMovesText(listed: ListedMoves, style: Style): string {
   const rows = listed.moves
     .toSorted((a, b) => Number(b.stalled !== '') - Number(a.stalled !== ''))
     .slice(0, ROWS_MAX)
@@ -46,13 +46,13 @@ export function movesText(listed: ListedMoves, style: Style): string {
     ...(rows.length === 0
       ? []
       : [formatTable(head, rows, style), ...moreLine(listed.moves.length), '']),
-    movesSummary(listed),
+    replicaMovesSummary(listed),
     ...decommissionLines(listed),
     ...stalledMoveLines(listed).map((line) => style.red(line)),
   ].join('\n');
 }
 
-export function movesSummary(listed: ListedMoves): string {
+export function replicaMovesSummary(listed: ListedMoves): string {
   const { moves, waiting, remainingMs } = listed;
   if (moves.length + waiting === 0) {
     return listed.rebalancing
@@ -62,12 +62,12 @@ export function movesSummary(listed: ListedMoves): string {
   return [
     `${plural(moves.length, 'move')} running`,
     ...(waiting === 0 ? [] : [`${formatCount(waiting)} waiting`]),
-    `${bytesText(bytesLeft(listed))} to copy`,
+    `${bytesText(bytesLeftToMove(listed))} to copy`,
     ...(remainingMs < 0 ? [] : [`${secondsText(remainingMs)} left`]),
   ].join(', ');
 }
 
-export const bytesLeft = ({ moves, waitingBytes }: ListedMoves): number =>
+export const bytesLeftToMove = ({ moves, waitingBytes }: ListedMoves): number =>
   moves.reduce((sum, move) => sum + Math.max(0, move.totalBytes - move.copiedBytes), waitingBytes);
 
 export const decommissionLines = ({ decommissions }: ListedMoves): string[] =>

@@ -17,9 +17,14 @@ export interface DeadLetterCount {
 }
 
 /** A share group with its dead-letter count, which is null if its settings show no dead-letter topic. */
-export type CountedQueue = DescribedQueue & { readonly deadLetters: DeadLetterCount | null };
+export type QueueWithDeadLetterCount = DescribedQueue & {
+  readonly deadLetters: DeadLetterCount | null;
+};
 
-export async function withDeadLetters(admin: Admin, queue: DescribedQueue): Promise<CountedQueue> {
+export async function withDeadLetterCount(
+  admin: Admin,
+  queue: DescribedQueue,
+): Promise<QueueWithDeadLetterCount> {
   const deadLetterTopic = queue.settings.find(
     ({ name }) => name === 'errors.deadletterqueue.topic.name',
   )?.value;
@@ -36,7 +41,7 @@ export async function withDeadLetters(admin: Admin, queue: DescribedQueue): Prom
   }
 }
 
-export function deadLettersText(letters: DeadLetterCount | null, style: Style): string {
+export function deadLetterCountText(letters: DeadLetterCount | null, style: Style): string {
   if (letters?.reason !== undefined)
     return `dead letters not counted: ${escapeControlCharacters(letters.reason)}`;
   if (letters === null || letters.count === 0) return '';

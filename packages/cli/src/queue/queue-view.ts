@@ -9,17 +9,17 @@ import type {
 import { keyText } from '../group/group-view.ts';
 import {
   keyJson,
-  problemLine,
+  memberProblemLine,
   memberProblemLines,
   memberNotes,
-  stallAdvice,
+  stalledJobAdvice,
 } from '../group/problem-view.ts';
 import { formatTable } from '../output.ts';
 import { bytesJson } from '../record-json.ts';
 import type { Style } from '../style.ts';
 import { plural } from '../units.ts';
-import { deadLettersText } from './dead-letter-count.ts';
-import type { CountedQueue, DeadLetterCount } from './dead-letter-count.ts';
+import { deadLetterCountText } from './dead-letter-count.ts';
+import type { QueueWithDeadLetterCount, DeadLetterCount } from './dead-letter-count.ts';
 
 /** The most characters of a key, value or error in a table. */
 const CELL_LENGTH_MAX = 60;
@@ -41,7 +41,7 @@ export function queueLagOf({
   workers,
   partitions,
   deadLetters,
-}: CountedQueue): QueueLag {
+}: QueueWithDeadLetterCount): QueueLag {
   const sum = (field: 'lag' | 'held' | 'delayed'): number =>
     partitions.reduce((total, partition) => total + (partition[field] ?? 0), 0);
   const lag = partitions.some((partition) => partition.lag === undefined) ? null : sum('lag');
@@ -65,17 +65,19 @@ export const queueLagTable = (lags: readonly QueueLag[], style: Style): string =
       lag ?? undefined,
       held,
       delayed,
-      [isPaused ? 'paused' : '', deadLettersText(deadLetters, style)].filter(Boolean).join(', '),
+      [isPaused ? 'paused' : '', deadLetterCountText(deadLetters, style)]
+        .filter(Boolean)
+        .join(', '),
     ]),
     style,
   );
 
-export function queueText(queue: CountedQueue, style: Style): string {
+export function queueText(queue: QueueWithDeadLetterCount, style: Style): string {
   const { group, isPaused, workers, partitions, settings } = queue;
   const parts = [
     `queue ${style.bold(group)}: ${plural(workers.length, 'worker')}${isPaused ? ', paused' : ''}`,
   ];
-  const dead = deadLettersText(queue.deadLetters, style);
+  const dead = deadLetterCountText(queue.deadLetters, style);
   if (dead !== '') parts.push(dead);
   for (const { warning } of settings) if (warning) parts.push(`warning: ${warning}`);
   if (workers.length > 0) {
@@ -104,7 +106,7 @@ export function queueText(queue: CountedQueue, style: Style): string {
     ...partitions.flatMap((partition) => stallLines(partition, style)),
     ...workers.flatMap(({ memberId, report }) => memberProblemLines(memberId, report, style)),
   );
-  return [...parts, settingsTable(settings, style)].join('\n\n');
+  return [...parts, queueSettingsTable(settings, style)].join('\n\n');
 }
 
 /** Names the job that holds up a partition, and its key. */
@@ -119,13 +121,16 @@ function stallLines({ topic, partition, stall }: DescribedQueuePartition, style:
   ];
   const head = style.red(`${topic}-${partition} hands out no jobs:`);
   return [
-    [head, problemLine({ ...stall, topic, partition }), facts.join(', '), stallAdvice(stall)].join(
-      '\n  ',
-    ),
+    [
+      head,
+      memberProblemLine({ ...stall, topic, partition }),
+      facts.join(', '),
+      stalledJobAdvice(stall),
+    ].join('\n  '),
   ];
 }
 
-export const queueJson = (queue: CountedQueue): object => ({
+export const queueJson = (queue: QueueWithDeadLetterCount): object => ({
   ...queue,
   partitions: queue.partitions.map(({ stall, ...partition }) => ({
     ...partition,
@@ -133,7 +138,10 @@ export const queueJson = (queue: CountedQueue): object => ({
   })),
 });
 
-export const settingsTable = (settings: readonly DescribedQueueSetting[], style: Style): string =>
+export const queueSettingsTable = (
+  settings: readonly DescribedQueueSetting[],
+  style: Style,
+): string =>
   formatTable(
     ['setting', 'value', ''],
     settings.map(({ name, value, isDefault }) => [

@@ -4,7 +4,11 @@ import { parse, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { decodeTextFile } from '@relevo/base/text-files';
 import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
-import { contextOf, qualifiedSubject, unqualifiedSubject } from '@relevo/domain/schema-contexts';
+import {
+  schemaContextOfSubject,
+  qualifiedSubject,
+  unqualifiedSubject,
+} from '@relevo/domain/schema-contexts';
 import type { RecordPart } from '@relevo/schema/framing';
 import { parseSchemaChoice } from '@relevo/schema/json-records';
 import type { SchemaType } from '@relevo/schema/schema';
@@ -18,7 +22,7 @@ const TYPES: Readonly<Record<string, SchemaType>> = {
   '.json': 'JSON',
 };
 
-export interface FileOptions {
+export interface SchemaFileFlags {
   readonly subject?: string;
   readonly topic?: string;
   readonly type?: SchemaType;
@@ -34,10 +38,10 @@ export interface CandidateSchema {
     readonly to: CandidateSchema | RegisteredSchema;
   }[];
   /** The topics known to use this schema. Absent if it was loaded only because another schema references it. */
-  uses?: readonly SchemaUse[];
+  uses?: readonly SubjectTopicAndPart[];
 }
 
-export interface SchemaUse {
+export interface SubjectTopicAndPart {
   readonly topic: string;
   readonly part: RecordPart;
   /** The `keyForm` option of a topic defined in the user's code. Schema files have only `topic` and `part`. */
@@ -48,7 +52,7 @@ export interface SchemaUse {
 }
 
 /** Parses a subject named `TOPIC-key` or `TOPIC-value`. Returns undefined for any other name. */
-export function parseSubjectName(subject: string): SchemaUse | undefined {
+export function parseSubjectName(subject: string): SubjectTopicAndPart | undefined {
   const [, topic, part] = /^([\w.-]+)-(key|value)$/.exec(unqualifiedSubject(subject)) ?? [];
   return topic === undefined ? undefined : { topic, part: part === 'key' ? part : 'value' };
 }
@@ -56,7 +60,7 @@ export function parseSubjectName(subject: string): SchemaUse | undefined {
 /** Loads the schemas in the files. Each comes after the schemas that it refers to. */
 export async function loadCandidateSchemas(
   files: readonly string[],
-  options: FileOptions,
+  options: SchemaFileFlags,
   schemas: SchemasAdmin,
 ): Promise<CandidateSchema[]> {
   const found = new Map<string, CandidateSchema>();
@@ -80,7 +84,11 @@ export async function loadCandidateSchemas(
       text,
       references: references.map((each) => ({
         name: each.name,
-        to: addDefined(qualifiedSubject(contextOf(subject), each.subject), type, each.definition),
+        to: addDefined(
+          qualifiedSubject(schemaContextOfSubject(subject), each.subject),
+          type,
+          each.definition,
+        ),
       })),
     });
   for (const file of files) {
@@ -105,7 +113,7 @@ export async function loadCandidateSchemas(
 
 async function fromFile(
   file: string,
-  options: FileOptions,
+  options: SchemaFileFlags,
   schemas: SchemasAdmin,
 ): Promise<CandidateSchema> {
   const text = await readFile(file).then(decodeTextFile).catch(unreadable(file));
@@ -130,7 +138,7 @@ async function fromFile(
     references.push({
       name,
       to: await schemas.get({
-        subject: qualifiedSubject(contextOf(subject), chosen.subject),
+        subject: qualifiedSubject(schemaContextOfSubject(subject), chosen.subject),
         version: chosen.version ?? 0,
       }),
     });
@@ -150,7 +158,7 @@ interface TopicPart {
 }
 
 /** Runs a module and returns its typed topics, also those inside an exported object or array. */
-async function fromModule(file: string): Promise<(TopicPart & SchemaUse)[]> {
+async function fromModule(file: string): Promise<(TopicPart & SubjectTopicAndPart)[]> {
   const { createJiti } = await import('jiti');
   const exported = await createJiti(import.meta.url, { fsCache: false })
     .import(resolve(file))

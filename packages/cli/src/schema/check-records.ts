@@ -1,18 +1,24 @@
 /** `schema check --records`: tests a new schema on a topic's existing records, and stops at the first failure. */
-import { WriterSchemas, type Unframe } from '@relevo/schema/json-records';
-import { schemaForComparison, findingText } from '@relevo/schema/schema';
-import type { Finding, Payload, PayloadError, Schema, SchemaSource } from '@relevo/schema/schema';
+import { WriterSchemas, type SchemaPayloadSplitter } from '@relevo/schema/json-records';
+import { schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
+import type {
+  SchemaFinding,
+  SchemaPayload,
+  PayloadError,
+  Schema,
+  SchemaSource,
+} from '@relevo/schema/schema';
 import { offsetRangesOf } from '../consume/ranges.ts';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { plural } from '../units.ts';
-import type { SchemaUse } from './candidates.ts';
+import type { SubjectTopicAndPart } from './candidates.ts';
 
-export async function checkRecords(
+export async function checkRecordsAgainstSchemas(
   { connect, out }: CommandContext,
   subject: string,
   reader: Schema,
-  use: SchemaUse,
+  use: SubjectTopicAndPart,
 ): Promise<{ readonly records: number; readonly error?: string }> {
   const { topic, part } = use;
   const relevo = await connect();
@@ -69,7 +75,7 @@ export async function checkRecords(
       out.progressDone();
       return {
         records,
-        error: `the ${part} at offset ${offset} of ${topic}-${partition} does not fit: ${findingText(finding)}`,
+        error: `the ${part} at offset ${offset} of ${topic}-${partition} does not fit: ${schemaFindingText(finding)}`,
       };
     }
     out.progress(`${subject}: ${plural(records, 'record')} read`);
@@ -79,16 +85,19 @@ export async function checkRecords(
   return { records };
 }
 
-type JsonCheck = (payload: Payload, writer: SchemaSource | undefined) => Finding | undefined;
+type JsonCheck = (
+  payload: SchemaPayload,
+  writer: SchemaSource | undefined,
+) => SchemaFinding | undefined;
 
 /**
  * Returns a function that validates a JSON record. A schema defined in the user's code is run
  * directly, because its generated JSON Schema may omit custom rules, or treat unknown fields
  * differently.
  */
-function jsonCheckOf(schema: Schema, { reader }: SchemaUse): JsonCheck {
+function jsonCheckOf(schema: Schema, { reader }: SubjectTopicAndPart): JsonCheck {
   if (reader === undefined) return (payload) => schema.check(payload);
-  const reads = new Map<SchemaSource | undefined, (payload: Payload) => unknown>();
+  const reads = new Map<SchemaSource | undefined, (payload: SchemaPayload) => unknown>();
   return (payload, writer) => {
     const read = reads.get(writer) ?? reader(writer);
     reads.set(writer, read);
@@ -101,8 +110,8 @@ function findingIn(
   reader: Schema,
   checkJson: JsonCheck,
   bytes: Uint8Array,
-  unframe: () => ReturnType<Unframe>,
-): Finding | undefined {
+  unframe: () => ReturnType<SchemaPayloadSplitter>,
+): SchemaFinding | undefined {
   try {
     const written = unframe();
     if (written !== undefined && written.schema.type !== reader.type)

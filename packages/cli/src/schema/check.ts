@@ -8,18 +8,18 @@ import type {
 } from '@relevo/client';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import { isDerived } from '@relevo/schema/json/derived/versions';
-import { SchemaError, schemaForComparison, findingText } from '@relevo/schema/schema';
-import type { Finding, Schema, SchemaSource } from '@relevo/schema/schema';
+import { SchemaError, schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
+import type { SchemaFinding, Schema, SchemaSource } from '@relevo/schema/schema';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
-import { checkAndRunSteps, type CheckedStep } from '../steps.ts';
+import { precheckAndRunCommandSteps, type PrecheckedCommandStep } from '../steps.ts';
 import { plural } from '../units.ts';
-import { loadCandidateSchemas, type CandidateSchema, type FileOptions } from './candidates.ts';
-import { checkRecords } from './check-records.ts';
+import { loadCandidateSchemas, type CandidateSchema, type SchemaFileFlags } from './candidates.ts';
+import { checkRecordsAgainstSchemas } from './check-records.ts';
 import { keyMetadataOf } from './key-metadata.ts';
 
-interface CheckOptions extends FileOptions {
+interface CheckOptions extends SchemaFileFlags {
   readonly records?: boolean;
   readonly strict?: boolean;
   readonly existing?: boolean;
@@ -52,7 +52,10 @@ export async function registerSchemas(
 ): Promise<ExitCode> {
   const verdicts = await verdictsOn(context, files, options);
   const { admin } = await context.connect();
-  const registration = ([candidate, verdict]: [CandidateSchema, Verdict]): CheckedStep => ({
+  const registration = ([candidate, verdict]: [
+    CandidateSchema,
+    Verdict,
+  ]): PrecheckedCommandStep => ({
     target: `subject ${candidate.subject}`,
     check: async () => {
       if (verdict.status === 'unchanged') return;
@@ -76,7 +79,7 @@ export async function registerSchemas(
     const due = [...verdicts].filter(
       ([candidate, { status }]) => status !== 'unchanged' || mayRenew(candidate),
     );
-    await checkAndRunSteps(due.map(registration));
+    await precheckAndRunCommandSteps(due.map(registration));
   } else context.out.note('nothing was registered');
   return report(context, verdicts, options);
 }
@@ -96,7 +99,8 @@ async function verdictsOn(
   files: readonly string[],
   options: CheckOptions,
 ): Promise<Verdicts> {
-  const { parseImported, parseSchema } = await import('@relevo/schema/formats');
+  const { parseImportedSchema: parseImported, parseSchema } =
+    await import('@relevo/schema/formats');
   const { schemas } = (await context.connect()).admin;
   const paths = files.map((file) => pathOption(file, context.host.env));
   const verdicts: Verdicts = new Map();
@@ -113,7 +117,7 @@ async function verdictsOn(
       if (options.existing === true && verdict.status === 'new' && uses !== undefined)
         verdict.errors.push('there is no version to compare with: check the name and the cluster');
       for (const use of (options.records === true && uses) || []) {
-        const { records, error } = await checkRecords(context, subject, schema, use);
+        const { records, error } = await checkRecordsAgainstSchemas(context, subject, schema, use);
         verdict.records = (verdict.records ?? 0) + records;
         if (error !== undefined) verdict.errors.push(error);
       }
@@ -182,7 +186,8 @@ async function compareHere(
   for (const [age, { version }] of versions.toReversed().entries()) {
     const stored = await schemas.get({ subject, version });
     const old = schemaForComparison(parseSchema(stored.type, stored));
-    const textOf = (finding: Finding): string => `version ${version}: ${findingText(finding)}`;
+    const textOf = (finding: SchemaFinding): string =>
+      `version ${version}: ${schemaFindingText(finding)}`;
     const level = age === 0 || compatibility.endsWith('TRANSITIVE') ? compatibility : 'NONE';
     if (typeof old === 'object' && old.type === schema.type) {
       if (/^(BACKWARD|FULL)/.test(level))

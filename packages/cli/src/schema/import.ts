@@ -5,30 +5,30 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { SchemasAdmin, SubjectSettings } from '@relevo/client';
-import { contextOf } from '@relevo/domain/schema-contexts';
+import { schemaContextOfSubject } from '@relevo/domain/schema-contexts';
 import {
   RemoteRegistryError,
-  readRegistry,
+  readRemoteSchemaRegistry,
   shadowedSubjects,
-  versionText,
+  subjectVersionText,
 } from '@relevo/schema/remote-registry';
-import type { RemoteRegistry, RemoteSettings } from '@relevo/schema/remote-registry';
+import type { RemoteRegistry, RemoteSubjectSettings } from '@relevo/schema/remote-registry';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { plural } from '../units.ts';
-import type { ImportPlan } from './import-plan.ts';
-import { registryClient, type SourceOptions } from './registry-client.ts';
+import type { SchemaImportPlan } from './import-plan.ts';
+import { registryClient, type SourceRegistryFlags } from './registry-client.ts';
 
 const SETTINGS = ['compatibility', 'mode', 'normalize'] as const;
 
-interface ImportOptions extends SourceOptions {
+interface ImportOptions extends SourceRegistryFlags {
   readonly subject?: readonly string[];
   readonly exclude?: readonly string[];
   readonly skipUnsupported?: boolean;
   readonly dryRun?: boolean;
 }
 
-export async function importRegistry(
+export async function importSchemaRegistry(
   context: CommandContext,
   url: string,
   options: ImportOptions,
@@ -38,7 +38,7 @@ export async function importRegistry(
   const get = await registryClient(context.host, url, options);
   const { schemas } = (await context.connect()).admin;
   out.progress(`reading ${url}`);
-  const remote = await readRegistry(
+  const remote = await readRemoteSchemaRegistry(
     get,
     (name) => matches(only, name) && !matches(exclude, name),
   ).catch((thrown: unknown) => {
@@ -50,14 +50,17 @@ export async function importRegistry(
   if (subjects.size + unsupported.length === 0)
     throw new CommandError(`${url} shows no subjects to import`);
   const here = await schemas.list({ deleted: true });
-  const { planImport } = await import('./import-plan.ts');
+  const { planSchemaImport: planImport } = await import('./import-plan.ts');
   const plan = await planImport(schemas, remote.versions, here);
   // Do not overwrite a schema context's default settings if subjects that are not imported may
   // depend on them.
   const others = here.map(({ subject }) => subject).filter((subject) => !subjects.has(subject));
   const kept = new Map<string, SubjectSettings>();
   for (const scope of remote.defaults.keys())
-    if (options.subject !== undefined || others.some((subject) => contextOf(subject) === scope))
+    if (
+      options.subject !== undefined ||
+      others.some((subject) => schemaContextOfSubject(subject) === scope)
+    )
       kept.set(scope, await schemas.settings(scope));
   const settings = settingsFor(remote, kept);
   const { problems, additions, deletions, unchecked } = plan;
@@ -103,9 +106,12 @@ const matches = (patterns: readonly string[], name: string): boolean =>
 function settingsFor(
   { defaults, subjects }: RemoteRegistry,
   kept: ReadonlyMap<string, SubjectSettings>,
-): Map<string, RemoteSettings> {
+): Map<string, RemoteSubjectSettings> {
   const settings = [...subjects].map(([subject, { ...own }]) => {
-    const [there, here] = [defaults.get(contextOf(subject)), kept.get(contextOf(subject))];
+    const [there, here] = [
+      defaults.get(schemaContextOfSubject(subject)),
+      kept.get(schemaContextOfSubject(subject)),
+    ];
     for (const name of SETTINGS)
       if (there && here && there[name] !== here[name]) own[name] ||= there[name];
     return [subject, own] as const;
@@ -116,8 +122,8 @@ function settingsFor(
 async function carryOut(
   { out, signal }: CommandContext,
   schemas: SchemasAdmin,
-  { additions, deletions }: ImportPlan,
-  settings: ReadonlyMap<string, RemoteSettings>,
+  { additions, deletions }: SchemaImportPlan,
+  settings: ReadonlyMap<string, RemoteSubjectSettings>,
 ): Promise<void> {
   const step = async (what: string, run: () => Promise<unknown>): Promise<void> => {
     out.progress(what);
@@ -132,13 +138,13 @@ async function carryOut(
       schemas.alter({ subject, mode: 'IMPORT', normalize: 'false', force: true, signal }),
     );
   for (const { deleted: _, ...version } of additions)
-    await step(versionText(version), async () => {
+    await step(subjectVersionText(version), async () => {
       const made = await schemas.register({ ...version, signal });
       if (made.id !== version.id || made.version !== version.version)
         throw new Error(`it is version ${made.version} with the id ${made.id} here`);
     });
   for (const { subject, version } of deletions)
-    await step(`the deletion of ${versionText({ subject, version })}`, () =>
+    await step(`the deletion of ${subjectVersionText({ subject, version })}`, () =>
       schemas.delete({ subject, version, signal }),
     );
   for (const [subject, wanted] of settings)

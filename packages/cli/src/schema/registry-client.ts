@@ -11,7 +11,7 @@ import { askPassword, readPemFile, readSecretFile } from '../security/secret-inp
 
 const QUOTED_LENGTH_MAX = 200;
 
-export interface SourceOptions {
+export interface SourceRegistryFlags {
   readonly sourceUser?: string;
   readonly sourcePasswordFile?: string;
   readonly sourceTokenFile?: string;
@@ -23,7 +23,7 @@ export interface SourceOptions {
 export async function registryClient(
   host: ProcessHost,
   address: string,
-  options: SourceOptions,
+  options: SourceRegistryFlags,
 ): Promise<GetJson> {
   if (!/^https?:\/\//i.test(address) || !URL.canParse(address))
     throw usageError('give the URL of the registry, such as https://registry.example.com:8081');
@@ -60,7 +60,7 @@ export async function registryClient(
 
 async function authorizationOf(
   host: ProcessHost,
-  options: SourceOptions,
+  options: SourceRegistryFlags,
 ): Promise<string | undefined> {
   const { sourceUser: user, sourcePasswordFile: file, sourceTokenFile } = options;
   if (sourceTokenFile !== undefined)

@@ -2,7 +2,7 @@
  * Tells the operator which share groups (queues) an ACL change affects. A share group writes to its
  * dead-letter topic with the permissions of the user who configured it, which is easy to overlook.
  */
-import { coversAction, coversName } from '@relevo/base/rights';
+import { aclCoversAction, aclCoversResourceName } from '@relevo/base/rights';
 import type { Acl, DeadLetterRight, SecurityAdmin } from '@relevo/client';
 
 /**
@@ -10,7 +10,7 @@ import type { Acl, DeadLetterRight, SecurityAdmin } from '@relevo/client';
  * the share groups that have lost write access to their dead-letter topic, and those that still
  * have it although the ACLs in `rules` cover that topic.
  */
-export async function trackAffectedQueues(
+export async function trackDeadLetterAclChanges(
   security: SecurityAdmin,
 ): Promise<(rules?: readonly Acl[]) => Promise<DeadLetterRight[]>> {
   const list = async (): Promise<readonly DeadLetterRight[]> => {
@@ -21,18 +21,18 @@ export async function trackAffectedQueues(
   };
   const stopped = new Set((await list()).flatMap(({ queue, allowed }) => (allowed ? [] : queue)));
   return async (rules = []) => {
-    const writes = rules.filter((rule) => rule.type === 'topic' && coversAction(rule, 'write'));
+    const writes = rules.filter((rule) => rule.type === 'topic' && aclCoversAction(rule, 'write'));
     return (await list()).filter(({ queue, topic, allowed }) =>
-      allowed ? writes.some((rule) => coversName(rule, topic)) : !stopped.has(queue),
+      allowed ? writes.some((rule) => aclCoversResourceName(rule, topic)) : !stopped.has(queue),
     );
   };
 }
 
 /** Appends a line for each share group to `text`, saying whether it can still write to its dead-letter topic. */
-export const withAffectedQueues = (text: string, queues: readonly DeadLetterRight[]): string =>
-  [text, ...queues.map((one) => `queue ${one.queue} ${deadLetterText(one)}`)].join('\n');
+export const withDeadLetterAclLines = (text: string, queues: readonly DeadLetterRight[]): string =>
+  [text, ...queues.map((one) => `queue ${one.queue} ${deadLetterRightText(one)}`)].join('\n');
 
-export function deadLetterText({ topic, user, allowed }: DeadLetterRight): string {
+export function deadLetterRightText({ topic, user, allowed }: DeadLetterRight): string {
   if (!allowed && user === '')
     return `keeps its failed jobs unfinished: its dead-letter topic ${topic} comes from a mirror, and nobody here has confirmed it`;
   if (!allowed)

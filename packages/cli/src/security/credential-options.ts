@@ -1,10 +1,27 @@
 /** The options for TLS and logins. */
 import { Option, type Command } from 'commander';
 
-export const MECHANISMS = ['scram-sha-256', 'scram-sha-512', 'plain', 'oauthbearer'] as const;
+export const SASL_MECHANISM_CHOICES = [
+  'scram-sha-256',
+  'scram-sha-512',
+  'plain',
+  'oauthbearer',
+] as const;
 
-export const FILE_SETTINGS = ['ca', 'tls-cert', 'tls-key', 'password-file', 'token-file'] as const;
-type Name = (typeof FILE_SETTINGS)[number] | 'tls' | 'user' | 'mechanism' | 'password' | 'token';
+export const CREDENTIAL_FILE_FLAGS = [
+  'ca',
+  'tls-cert',
+  'tls-key',
+  'password-file',
+  'token-file',
+] as const;
+type Name =
+  | (typeof CREDENTIAL_FILE_FLAGS)[number]
+  | 'tls'
+  | 'user'
+  | 'mechanism'
+  | 'password'
+  | 'token';
 
 /** TLS and login settings. `password` and `token` are not CLI options, because `ps` would reveal them. */
 export type CredentialSettings = { readonly [Key in Name | 'profile']?: string | undefined };

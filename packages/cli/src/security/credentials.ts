@@ -8,21 +8,21 @@ import type { SaslOptions } from '@relevo/client';
 import type { ClientPorts, ConnectionSecurity } from '@relevo/client/internal';
 import { usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
-import { chosenProfile, credentialsFor } from '../profiles.ts';
+import { chosenProfile, profileCredentialsFor } from '../profiles.ts';
 import type { Environment } from '../style.ts';
-import { MECHANISMS, type CredentialSettings } from './credential-options.ts';
+import { SASL_MECHANISM_CHOICES, type CredentialSettings } from './credential-options.ts';
 import { askPassword, readPemFile, readSecretFile, type Terminal } from './secret-input.ts';
 
 type Sources = readonly CredentialSettings[];
 
-export async function securityFrom(
+export async function connectionSecurityFrom(
   host: Terminal,
   given: CredentialSettings,
   { addresses, mayAsk }: { readonly addresses: readonly string[]; readonly mayAsk: boolean },
 ): Promise<ConnectionSecurity> {
   const { env } = host;
-  const kept = credentialsFor(env, chosenProfile(env, given.profile), addresses);
-  const variables = credentialVariables(env);
+  const kept = profileCredentialsFor(env, chosenProfile(env, given.profile), addresses);
+  const variables = credentialsFromEnvironment(env);
   const sources =
     given.profile === undefined ? [given, ...variables, kept] : [given, kept, ...variables];
   const tls = tlsFrom(sources, env);
@@ -49,7 +49,7 @@ export async function createDialer(
 }
 
 /** Reads TLS and login settings from the environment. RELEVO_PASSWORD also applies to a user from --user. */
-export const credentialVariables = (env: Environment): Sources => [
+export const credentialsFromEnvironment = (env: Environment): Sources => [
   { password: env['RELEVO_PASSWORD'] },
   {
     tls: env['RELEVO_TLS'],
@@ -101,10 +101,12 @@ async function loginFrom(
   const { user: username = '', token = '', 'token-file': tokenFile = '' } = login;
   const hasToken = token + tokenFile !== '';
   const asked =
-    sources[0]?.mechanism ?? login.mechanism ?? (hasToken ? 'oauthbearer' : MECHANISMS[0]);
-  const mechanism = MECHANISMS.find((one) => one === asked.toLowerCase());
+    sources[0]?.mechanism ??
+    login.mechanism ??
+    (hasToken ? 'oauthbearer' : SASL_MECHANISM_CHOICES[0]);
+  const mechanism = SASL_MECHANISM_CHOICES.find((one) => one === asked.toLowerCase());
   if (mechanism === undefined)
-    throw usageError(`--mechanism ${asked}: use one of ${MECHANISMS.join(', ')}`);
+    throw usageError(`--mechanism ${asked}: use one of ${SASL_MECHANISM_CHOICES.join(', ')}`);
   if (mechanism === 'oauthbearer') {
     if (!hasToken) throw usageError('--mechanism oauthbearer needs --token-file, or RELEVO_TOKEN');
     const current = token ? () => token : renewed(pathOption(tokenFile, host.env));

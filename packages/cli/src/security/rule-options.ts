@@ -1,23 +1,23 @@
 /** Parses the arguments of `relevo acl` into ACLs, and formats ACLs as such arguments. */
 import { isIP } from 'node:net';
 import { InvalidArgumentError, type Command } from 'commander';
-import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
+import { ACL_ACTIONS, ACL_CLUSTER_RESOURCE_NAME, ACL_RESOURCE_TYPES } from '@relevo/base/rights';
 import type { RightPattern, Tasks } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { connectionArguments } from '../printed-commands.ts';
 import { shellOption, quoteForShell } from '@relevo/base/shell-words';
 
-export interface RuleOptions extends Omit<Tasks, 'rights'> {
+export interface AclRuleFlags extends Omit<Tasks, 'rights'> {
   readonly right?: readonly RightPattern[];
   readonly rightPrefix?: readonly RightPattern[];
   readonly host?: string;
 }
 
-export const collectNames = (name: string, before: readonly string[] = []): string[] => [
-  ...before,
-  name,
-];
+export const collectRepeatedNameOption = (
+  name: string,
+  before: readonly string[] = [],
+): string[] => [...before, name];
 
 /** Splits a list of topics at commas. Other resources are not split, because their names can have commas. */
 const topics = (names: string, before: readonly string[] = []): string[] => [
@@ -25,31 +25,47 @@ const topics = (names: string, before: readonly string[] = []): string[] => [
   ...names.split(',').map((name) => name.trim()),
 ];
 
-export const withRuleOptions = (command: Command): Command =>
+export const withAclRuleOptions = (command: Command): Command =>
   command
     .option('--produce <topics>', 'write to these topics', topics)
     .option('--consume <topics>', 'read these topics: alone, in a group or as jobs', topics)
-    .option('--group <name>', 'be a member of this group, or a worker of this queue', collectNames)
+    .option(
+      '--group <name>',
+      'be a member of this group, or a worker of this queue',
+      collectRepeatedNameOption,
+    )
     .option(
       '--transact <id>',
       "use this transactional id; a processor needs 'processor:*', after its transactionalIdPrefix",
-      collectNames,
+      collectRepeatedNameOption,
     )
     .option('--manage <topics>', 'create, configure and delete these topics', topics)
-    .option('--manage-group <name>', 'configure and delete this group or queue', collectNames)
-    .option('--read-schema <subject>', 'read the schemas of this subject', collectNames)
-    .option('--register-schema <subject>', 'add versions to this subject', collectNames)
+    .option(
+      '--manage-group <name>',
+      'configure and delete this group or queue',
+      collectRepeatedNameOption,
+    )
+    .option(
+      '--read-schema <subject>',
+      'read the schemas of this subject',
+      collectRepeatedNameOption,
+    )
+    .option(
+      '--register-schema <subject>',
+      'add versions to this subject',
+      collectRepeatedNameOption,
+    )
     .option(
       '--manage-schema <subject>',
       'configure this subject, and delete its versions',
-      collectNames,
+      collectRepeatedNameOption,
     )
     .option(
       '--mqtt-publish <filter>',
       "publish to these MQTT names, such as 'devices/{user}/#'",
-      collectNames,
+      collectRepeatedNameOption,
     )
-    .option('--mqtt-subscribe <filter>', 'receive these MQTT names', collectNames)
+    .option('--mqtt-subscribe <filter>', 'receive these MQTT names', collectRepeatedNameOption)
     .option('--monitor', 'see the cluster, its metrics, all topics and groups, but no records')
     .option(
       '--mirror',
@@ -80,10 +96,10 @@ const rights =
   (text: string, before: readonly RightPattern[] = []): RightPattern[] => {
     const [actionName = '', typeName = '', ...rest] = text.split(':');
     const [action, type] = [
-      parseChoice(actionName, ACTIONS),
-      parseChoice(typeName, RESOURCE_TYPES),
+      parseChoice(actionName, ACL_ACTIONS),
+      parseChoice(typeName, ACL_RESOURCE_TYPES),
     ];
-    const name = rest.join(':') || (type === 'cluster' ? CLUSTER_NAME : '');
+    const name = rest.join(':') || (type === 'cluster' ? ACL_CLUSTER_RESOURCE_NAME : '');
     if (name === '') throw new InvalidArgumentError(`Use ${action}:${type}:NAME.`);
     return [...before, { action, type, name, prefixed }];
   };
@@ -99,7 +115,7 @@ export function parseChoice<Name extends string>(given: string, names: readonly 
   );
 }
 
-export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'> {
+export function aclTasksOf(options: AclRuleFlags): Tasks & Pick<AclRuleFlags, 'host'> {
   const {
     produce = [],
     consume = [],
@@ -198,7 +214,7 @@ function optionOf({ action, type, name, prefixed = false }: RightPattern): strin
   );
 }
 
-export function resourceText({ type, name, prefixed = false }: RightPattern): string {
+export function aclResourceText({ type, name, prefixed = false }: RightPattern): string {
   if (type === 'cluster') return type;
   if (prefixed) return `${type} ${name}*`;
   return `${type} ${name}${name !== '*' && name.endsWith('*') ? ' (not a prefix)' : ''}`;

@@ -1,16 +1,16 @@
 import type { Acl } from '@relevo/base/rights';
 import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
-import { resourceText } from './rule-options.ts';
+import { aclResourceText } from './rule-options.ts';
 
-export const rulesTable = (rules: readonly Acl[], style: Style): string =>
+export const aclRulesTable = (rules: readonly Acl[], style: Style): string =>
   formatTable(
     ['who', 'rule', 'action', 'resource', 'host'],
     rules.map((rule) => [
       rule.principal,
       rule.deny ? 'deny' : 'allow',
       rule.action,
-      resourceText(rule),
+      aclResourceText(rule),
       rule.host,
     ]),
     style,

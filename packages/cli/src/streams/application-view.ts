@@ -2,8 +2,12 @@
 import type { DescribedGroup, ReaderReport } from '@relevo/client';
 import { totalLag, type TotalLag } from '@relevo/domain/group-lag';
 import { partitionEventTimes } from '@relevo/domain/stream-times';
-import type { PartitionTime } from '@relevo/domain/stream-times';
-import { addressOf, applicationState, topologyEpochOf } from '@relevo/domain/stream-topology';
+import type { PartitionEventTime } from '@relevo/domain/stream-times';
+import {
+  streamMemberAddressOf,
+  streamApplicationState,
+  topologyEpochOf,
+} from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { lagCells, memberDisplayName } from '../group/group-view.ts';
 import { memberProblemLines } from '../group/problem-view.ts';
@@ -16,7 +20,7 @@ interface Lag extends Omit<TotalLag, 'lag'> {
   readonly lag: number | null;
 }
 
-export interface ApplicationSummary extends Lag {
+export interface StreamsAppSummary extends Lag {
   readonly id: string;
   readonly state: string;
   readonly instances: readonly {
@@ -30,23 +34,23 @@ export interface ApplicationSummary extends Lag {
   }[];
 }
 
-export interface ApplicationDescription
-  extends ApplicationSummary, Pick<StoredTopology, 'steps' | 'stores' | 'internalTopics'> {
+export interface StreamsAppDescription
+  extends StreamsAppSummary, Pick<StoredTopology, 'steps' | 'stores' | 'internalTopics'> {
   /** The topics that the application reads, including repartition topics. */
   readonly sources: readonly (Lag & { readonly topic: string })[];
-  readonly times: readonly PartitionTime[];
+  readonly times: readonly PartitionEventTime[];
 }
 
-export const applicationSummaryOf = (
+export const streamsAppSummaryOf = (
   id: string,
   group: DescribedGroup | undefined,
-): ApplicationSummary => ({
+): StreamsAppSummary => ({
   id,
-  state: applicationState(group?.state),
+  state: streamApplicationState(group?.state),
   instances: (group?.members ?? []).map((member) => ({
     name: memberDisplayName(member),
     host: member.host,
-    address: addressOf(member.memberId) ?? null,
+    address: streamMemberAddressOf(member.memberId) ?? null,
     partitions: member.owned.length,
     topologyEpoch: topologyEpochOf(member.memberId),
     report: member.report,
@@ -54,16 +58,16 @@ export const applicationSummaryOf = (
   ...lagIn(group?.partitions),
 });
 
-export function applicationDescriptionOf(
+export function streamsAppDescriptionOf(
   id: string,
   { steps, stores, internalTopics }: StoredTopology,
   group: DescribedGroup | undefined,
-): ApplicationDescription {
+): StreamsAppDescription {
   const sources = steps
     .flatMap(({ reads }) => reads ?? [])
     .map((topic) => ({ topic, ...lagIn(group?.partitions.filter((at) => at.topic === topic)) }));
   const times = partitionEventTimes(stores, group?.partitions ?? []);
-  return { ...applicationSummaryOf(id, group), sources, times, steps, stores, internalTopics };
+  return { ...streamsAppSummaryOf(id, group), sources, times, steps, stores, internalTopics };
 }
 
 function lagIn(partitions: DescribedGroup['partitions'] = []): Lag {
@@ -74,15 +78,15 @@ function lagIn(partitions: DescribedGroup['partitions'] = []): Lag {
 const cellsOf = (total: Lag): ReturnType<typeof lagCells> =>
   lagCells({ ...total, lag: total.lag ?? undefined });
 
-export const applicationsTable = (summaries: readonly ApplicationSummary[], style: Style): string =>
+export const streamsAppsTable = (summaries: readonly StreamsAppSummary[], style: Style): string =>
   formatTable(
     ['application', 'state', 'instances', 'lag', 'behind by'],
     summaries.map((each) => [each.id, each.state, each.instances.length, ...cellsOf(each)]),
     style,
   );
 
-export function applicationText(
-  { id, state, instances, sources, times, steps, stores }: ApplicationDescription,
+export function streamsAppText(
+  { id, state, instances, sources, times, steps, stores }: StreamsAppDescription,
   style: Style,
 ): string {
   const section = (head: string[], rows: Parameters<typeof formatTable>[1]): string[] =>

@@ -2,7 +2,7 @@
 import { escapeControlCharacters } from '@relevo/base/printable';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedGroup } from '@relevo/client';
-import { TOPOLOGY_SUFFIX, applicationIds } from '@relevo/domain/stream-topology';
+import { TOPOLOGY_SUFFIX, streamApplicationIds } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { CommandError } from '../exit-codes.ts';
 
@@ -19,14 +19,14 @@ export const topicNames = async (admin: Admin): Promise<string[]> =>
   (await admin.listTopics()).map(({ topic }) => topic).toSorted();
 
 /** Describes the application's group. Undefined if no instance has joined yet, or the group was deleted. */
-export const describeApplicationGroup = (
+export const describeStreamsAppGroup = (
   admin: Admin,
   id: string,
 ): Promise<DescribedGroup | undefined> =>
   admin.describeGroup(id).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND'));
 
-export function checkApplicationExists(id: string, topics: readonly string[]): void {
-  const ids = applicationIds(topics);
+export function checkStreamsAppExists(id: string, topics: readonly string[]): void {
+  const ids = streamApplicationIds(topics);
   if (ids.includes(id)) return;
   const known = ids.join(', ') || 'none';
   throw new CommandError(

@@ -10,21 +10,24 @@ const MEMBERS_MAX = 200;
 /** How long to collect members' heartbeats for one message. Their timers are due together, but fire one by one. */
 const GATHER_MS = 3;
 
-export interface RenewedMember {
+export interface HeartbeatingGroupMember {
   readonly group: string;
   readonly memberId: string;
   readonly memberEpoch: number;
 }
 
 export interface BatchedHeartbeat<Answer> {
-  readonly member: RenewedMember;
+  readonly member: HeartbeatingGroupMember;
   /** Sends one message that renews the sessions of all `members`. `onAnswers` gets `[]` if it is not answered. */
-  carry(members: readonly RenewedMember[], onAnswers: (answers: readonly Answer[]) => void): void;
+  carry(
+    members: readonly HeartbeatingGroupMember[],
+    onAnswers: (answers: readonly Answer[]) => void,
+  ): void;
   /** Called with the answer, or with undefined if the member must send its own heartbeat. */
   done(answer: Answer | undefined): void;
 }
 
-export class HeartbeatBatcher<Answer extends Pick<RenewedMember, 'memberEpoch'>> {
+export class HeartbeatBatcher<Answer extends Pick<HeartbeatingGroupMember, 'memberEpoch'>> {
   readonly #timers: Pick<Timers, 'after'>;
   readonly #waiting: BatchedHeartbeat<Answer>[] = [];
 

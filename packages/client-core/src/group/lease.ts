@@ -18,7 +18,7 @@ export interface GroupTimeouts {
  * Whether a member still owns its partitions. `unsure` means that the event loop was blocked, so
  * the member may have missed a disconnect. It must not read until its next heartbeat is answered.
  */
-export type LeaseState = 'held' | 'unsure' | 'over';
+export type MemberLeaseState = 'held' | 'unsure' | 'over';
 
 /** A disconnected member stops reading this long before the coordinator may reassign its partitions. */
 const GRACE_MARGIN_MS = 500;
@@ -74,7 +74,7 @@ export class MemberLease {
   }
 
   /** Call this before each record is handed out. */
-  stateAt(nowMs: number): LeaseState {
+  stateAt(nowMs: number): MemberLeaseState {
     if (nowMs >= this.endMs) return 'over';
     this.#detectBlockedEventLoop(nowMs);
     return this.#sentMs < this.#blockedMs ? 'unsure' : 'held';

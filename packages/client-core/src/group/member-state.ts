@@ -26,7 +26,7 @@ export interface Assignment {
   readonly topics: readonly AssignedTopic[];
 }
 
-export interface MemberFacts {
+export interface GroupMemberFacts {
   readonly group: string;
   readonly memberId: string;
   /** Undefined: not a static member. */
@@ -40,8 +40,8 @@ export interface MemberFacts {
 /** A member's heartbeat. Fields that are left out have not changed since the last one. */
 export interface Heartbeat
   extends
-    Pick<MemberFacts, 'group' | 'memberId'>,
-    Partial<Omit<MemberFacts, 'group' | 'memberId' | 'instanceId'>> {
+    Pick<GroupMemberFacts, 'group' | 'memberId'>,
+    Partial<Omit<GroupMemberFacts, 'group' | 'memberId' | 'instanceId'>> {
   readonly memberEpoch: number;
   /** Empty: not a static member. */
   readonly instanceId: string;
@@ -65,7 +65,7 @@ const LEAVE = -1;
 const LEAVE_FOR_A_WHILE = -2;
 
 export class MemberState {
-  readonly facts: MemberFacts;
+  readonly facts: GroupMemberFacts;
   readonly lease: MemberLease = new MemberLease();
   #epoch = JOIN;
   readonly #owned = new Map<string, GroupPartition>();
@@ -73,7 +73,7 @@ export class MemberState {
   /** The keys of the partitions that this member last reported as owned. */
   #reported: ReadonlySet<string> | undefined;
 
-  constructor(facts: MemberFacts) {
+  constructor(facts: GroupMemberFacts) {
     this.facts = facts;
   }
 

@@ -7,7 +7,7 @@
  * without a round trip. If several do so at once, the worker gives the surplus jobs back.
  */
 
-export interface CreditSource {
+export interface JobCreditSource {
   /** 0 is the highest priority. */
   readonly rank: number;
   /** How many more jobs the leader may send. It is negative if the worker revoked credit that was already used. */
@@ -30,14 +30,14 @@ export interface JobDemand {
 }
 
 /** Decides how many jobs each leader may send per topic. `buffered` counts jobs received but not yet started. */
-export function planCredit(
-  sources: readonly CreditSource[],
+export function planJobCredit(
+  sources: readonly JobCreditSource[],
   { free, prefetch }: JobDemand,
   buffered: number,
   nowMs: number,
 ): void {
   const wanted = free + prefetch;
-  let next: CreditSource | undefined;
+  let next: JobCreditSource | undefined;
   let lastTurn = 0;
   for (const source of sources) {
     lastTurn = Math.max(lastTurn, source.turn);
@@ -62,7 +62,7 @@ export function planCredit(
   setCredit(next, Math.max(0, next.credit) + wanted - expected);
 }
 
-function setCredit(source: CreditSource, credit: number): void {
+function setCredit(source: JobCreditSource, credit: number): void {
   source.unsent += credit - source.credit;
   source.credit = credit;
 }

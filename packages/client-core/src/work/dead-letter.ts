@@ -48,5 +48,5 @@ export function parseDeadLetterHeaders({
 }
 
 /** Hashes a dead letter's source topic and error. Redrive positions store this id, so it must not change. */
-export const errorIdOf = ({ topic, error }: DeadLetter): string =>
+export const deadLetterErrorId = ({ topic, error }: DeadLetter): string =>
   sha256Hex(utf8Encode(`${topic}\n${error}`)).slice(0, 20);

@@ -9,7 +9,7 @@ export const WORKER_TOPICS_MAX = 100;
 /** The longest time that a worker waits for a silent leader to be replaced, and then for the new one to take its jobs over. */
 export const FAILOVER_MAX_MS = 30_000;
 
-export const GIVE_BACK_ACTION: JobAction = { case: 'giveBack', value: {} };
+export const GIVE_BACK_JOB_ACTION: JobAction = { case: 'giveBack', value: {} };
 export const RENEW_ACTION: JobAction = { case: 'renew', value: { progress: undefined } };
 
 /** Why a job's acknowledgement failed. Only with the code REQUEST_TIMED_OUT may it have taken effect anyway. */
@@ -57,7 +57,7 @@ export interface HeldJob {
   lockEndMs: number;
   /** Set after a leader change: the time at which the job counts as lost, unless it is acknowledged or claimed by then. */
   handOverMs: number | undefined;
-  /** Who renews the job's lock: the caller (`manual`) or `LeaderLink`. `sent`: an automatic renewal is in flight. */
+  /** Who renews the job's lock: the caller (`manual`) or `QueueLeaderLink`. `sent`: an automatic renewal is in flight. */
   renewal: 'manual' | 'automatic' | 'sent';
   /** Why the worker does not hold the job any more; undefined: it does. */
   ended: string | undefined;
@@ -77,7 +77,7 @@ export const ALREADY_ACKNOWLEDGED_MESSAGES = {
   giveBack: 'it was already given back; acknowledge each job once',
 } as const;
 
-export const lostLockFailure = (why: string): AcknowledgementFailure => ({
+export const lostJobLockFailure = (why: string): AcknowledgementFailure => ({
   code: 'INVALID_RECORD_STATE',
   message: `its lock was lost: ${why}; another worker may get the job`,
 });

@@ -1,6 +1,6 @@
 /** A retry or a redrive writes a failed job to its partition again. This file makes and reads the origin of such a copy. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DELIVER_AT_HEADER, ORIGIN_HEADER } from '@relevo/domain/queue-headers';
+import { DELIVER_AT_HEADER, JOB_ORIGIN_HEADER } from '@relevo/domain/queue-headers';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import type { DeadLetter } from './dead-letter.ts';
@@ -26,7 +26,7 @@ export interface CopyLink extends Omit<Placed, 'headers'> {
  */
 export function originalJobName({ topic, partition, offset, headers }: Placed): string {
   const prefix = `${topic}:${partition}:`;
-  const value = headers.findLast(({ key }) => key === ORIGIN_HEADER)?.value;
+  const value = headers.findLast(({ key }) => key === JOB_ORIGIN_HEADER)?.value;
   const named = value === undefined ? '' : utf8Decode(value);
   const isCopy = named.startsWith(prefix) && /^\d{1,15}$/.test(named.slice(prefix.length));
   return isCopy ? named : prefix + offset;
@@ -40,8 +40,8 @@ export function jobCopyHeaders(job: FailedRecord, batchBytesMax: number): Placed
   const own = job.headers.filter(({ key }) => key !== DELIVER_AT_HEADER);
   if (job.offset < 0) return own;
   const marked = [
-    ...own.filter(({ key }) => key !== ORIGIN_HEADER),
-    { key: ORIGIN_HEADER, value: utf8Encode(originalJobName(job)) },
+    ...own.filter(({ key }) => key !== JOB_ORIGIN_HEADER),
+    { key: JOB_ORIGIN_HEADER, value: utf8Encode(originalJobName(job)) },
   ];
   const fits = (headers: Placed['headers']): boolean => {
     const pairs = headers.map(({ key, value }): HeaderInput => [key, value ?? null]);

@@ -4,15 +4,15 @@
  * meanwhile. A job is lost if its claim is refused, or if no leader vouches for it in time.
  */
 import { ERRORS } from '@relevo/base/errors';
-import { ALREADY_ACKNOWLEDGED_MESSAGES, FAILOVER_MAX_MS, lostLockFailure } from './held-job.ts';
+import { ALREADY_ACKNOWLEDGED_MESSAGES, FAILOVER_MAX_MS, lostJobLockFailure } from './held-job.ts';
 import type { HeldJob, JobOrigin, AcknowledgementCallback } from './held-job.ts';
-import type { LeaderLink } from './leader-link.ts';
-import type { ClaimResult, JobAction, PartitionClaim } from './leader-messages.ts';
+import type { QueueLeaderLink } from './leader-link.ts';
+import type { JobClaimResult, JobAction, PartitionJobsClaim } from './leader-messages.ts';
 import { settleAcknowledgement } from './pending-acknowledgements.ts';
 import type { PendingAcknowledgement } from './pending-acknowledgements.ts';
 
 /** The partition and the epoch of its new leader. */
-type Target = Omit<PartitionClaim, 'id' | 'jobs'>;
+type Target = Omit<PartitionJobsClaim, 'id' | 'jobs'>;
 
 export class JobHandover implements JobOrigin {
   target: Target;
@@ -23,7 +23,7 @@ export class JobHandover implements JobOrigin {
   #obstacle = 'no answer';
   /** The last claim that was sent. If its answer is lost, the leader may have locked the jobs for this link. */
   #lastClaim:
-    | { readonly target: Target; readonly link: LeaderLink; isInFlight: boolean }
+    | { readonly target: Target; readonly link: QueueLeaderLink; isInFlight: boolean }
     | undefined;
 
   constructor(target: Target, nowMs: number) {
@@ -48,7 +48,7 @@ export class JobHandover implements JobOrigin {
   holdAcknowledgement(entry: PendingAcknowledgement): void {
     const entries = this.#jobs.get(entry.job);
     if (entries === undefined)
-      settleAcknowledgement(entry, lostLockFailure('the leader of its partition has changed'));
+      settleAcknowledgement(entry, lostJobLockFailure('the leader of its partition has changed'));
     else entries.push(entry);
   }
 
@@ -61,7 +61,7 @@ export class JobHandover implements JobOrigin {
 
   lose(job: HeldJob, why: string): void {
     const entries = this.#jobs.get(job) ?? [];
-    const failure = lostLockFailure(why);
+    const failure = lostJobLockFailure(why);
     this.#jobs.delete(job);
     if (job.ended === undefined) {
       job.ended = failure.message;
@@ -71,7 +71,11 @@ export class JobHandover implements JobOrigin {
   }
 
   /** Gives up the jobs whose time is over, and sends the claim unless one is in flight. Call it regularly. */
-  advance(nowMs: number, needsLease: boolean, linkToLeader: () => LeaderLink | undefined): void {
+  advance(
+    nowMs: number,
+    needsLease: boolean,
+    linkToLeader: () => QueueLeaderLink | undefined,
+  ): void {
     for (const job of this.#jobs.keys()) {
       const leaseEndMs = needsLease ? (job.handOverMs ?? 0) : Infinity;
       if (nowMs >= Math.min(leaseEndMs, job.lockEndMs, this.#endMs))
@@ -102,12 +106,12 @@ export class JobHandover implements JobOrigin {
   }
 
   #onClaimResponse(
-    { error, message, refused }: ClaimResult,
-    link: LeaderLink,
+    { error, message, refused }: JobClaimResult,
+    link: QueueLeaderLink,
     jobs: readonly HeldJob[],
     sentMs: number,
   ): void {
-    // `ClaimResult` in `queues.proto` says what these errors promise.
+    // `JobClaimResult` in `queues.proto` says what these errors promise.
     const restartsLocks = error === 0 || error === ERRORS.COORDINATOR_LOAD_IN_PROGRESS.number;
     this.#obstacle = message;
     if (!restartsLocks && error !== ERRORS.LEADER_NOT_AVAILABLE.number) return;

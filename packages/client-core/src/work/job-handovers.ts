@@ -3,7 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { JobHandover } from './job-handover.ts';
 import type { HeldJob } from './held-job.ts';
-import type { LeaderLink, LeaderLinkEvents } from './leader-link.ts';
+import type { QueueLeaderLink, QueueLeaderLinkEvents } from './leader-link.ts';
 
 /** How often a claim is repeated until the new leader decides on it. */
 const RETRY_MS = 100;
@@ -15,9 +15,11 @@ export interface PartitionLeader {
 }
 
 interface HandOversDeps
-  extends Pick<Ports, 'clock' | 'timers'>, Pick<LeaderLinkEvents, 'awaitsFailover' | 'onChanged'> {
-  readonly links: ReadonlySet<LeaderLink>;
-  readonly linkTo: (address: string) => LeaderLink | undefined;
+  extends
+    Pick<Ports, 'clock' | 'timers'>,
+    Pick<QueueLeaderLinkEvents, 'awaitsFailover' | 'onChanged'> {
+  readonly links: ReadonlySet<QueueLeaderLink>;
+  readonly linkTo: (address: string) => QueueLeaderLink | undefined;
 }
 
 export class JobHandovers {

@@ -11,7 +11,7 @@
  *
  * After a disconnect, the leader keeps the locks for a grace period. The worker drops its jobs
  * after a shorter time (the `WorkerLease`), counted from when the leader last vouched, so before another
- * worker gets them. The exception is `LeaderLinkEvents.awaitsFailover`, with which a silent link only retires.
+ * worker gets them. The exception is `QueueLeaderLinkEvents.awaitsFailover`, with which a silent link only retires.
  *
  * A link that has had nothing to do for a grace period rests: it has no lock at stake, so it sends
  * few heartbeats, and does not tick between them. Any message wakes it. The leader sends one before
@@ -23,13 +23,13 @@ import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/base/ports';
 import { JOB_CANCELLED_MESSAGE } from '@relevo/domain/queue-headers';
 import { alignDelayToSecond } from '@relevo/base/sleep';
-import type { CreditSource } from './credit-plan.ts';
+import type { JobCreditSource } from './credit-plan.ts';
 import {
   ALREADY_ACKNOWLEDGED_MESSAGES,
   FAILOVER_MAX_MS,
-  GIVE_BACK_ACTION,
+  GIVE_BACK_JOB_ACTION,
   RENEW_ACTION,
-  lostLockFailure,
+  lostJobLockFailure,
 } from './held-job.ts';
 import type {
   HeldJob,
@@ -39,15 +39,15 @@ import type {
 } from './held-job.ts';
 import type {
   CancelledJob,
-  ClaimResult,
+  JobClaimResult,
   JobAction,
   JobOutcome,
   LeaderWorkRequest,
   LockedJobs,
-  OpenLeaderWork,
-  PartitionClaim,
+  OpenWorkStreamMessage,
+  PartitionJobsClaim,
   ReceivedWorkResponse,
-  TopicCredit,
+  TopicJobCredit,
   TopicLeaders,
 } from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
@@ -85,9 +85,9 @@ const HEARTBEAT = {
   rests: false,
 };
 
-export interface LeaderLinkOptions {
+export interface QueueLeaderLinkOptions {
   readonly address: string;
-  readonly open: Omit<OpenLeaderWork, 'resumes' | 'receiveBytesMax' | 'canClaim'>;
+  readonly open: Omit<OpenWorkStreamMessage, 'resumes' | 'receiveBytesMax' | 'canClaim'>;
 }
 
 export interface LeaderLinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
@@ -98,7 +98,7 @@ export interface LeaderLinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger
   ) => MessageStream<LeaderWorkRequest>;
 }
 
-export interface LeaderLinkEvents {
+export interface QueueLeaderLinkEvents {
   /** Whether jobs may go on after their leader has been silent for the lease, to be claimed at the next leader. */
   awaitsFailover(): boolean;
   /** Called with each message from the leader, before its jobs are passed on. */
@@ -116,18 +116,18 @@ export interface LeaderLinkEvents {
 }
 
 /** Called with the leader's answer to a claim, or with undefined if the stream has ended before. */
-type OnAnswer = (answer: ClaimResult | undefined) => void;
+type OnAnswer = (answer: JobClaimResult | undefined) => void;
 
-export class LeaderLink implements JobOrigin {
+export class QueueLeaderLink implements JobOrigin {
   readonly address: string;
   /** For each topic of the worker, in order, the flow-control state: how many jobs this leader may still send. */
-  readonly sources: readonly CreditSource[];
-  readonly #open: LeaderLinkOptions['open'];
+  readonly sources: readonly JobCreditSource[];
+  readonly #open: QueueLeaderLinkOptions['open'];
   readonly #deps: LeaderLinkDeps;
-  readonly #events: LeaderLinkEvents;
+  readonly #events: QueueLeaderLinkEvents;
   readonly #held = new Set<HeldJob>();
   readonly #pending = new PendingAcknowledgements();
-  readonly #unsentClaims: PartitionClaim[] = [];
+  readonly #unsentClaims: PartitionJobsClaim[] = [];
   readonly #claims = new Map<number, OnAnswer>();
   #lastClaim = 0;
   /** Whether the leader has said that jobs can be claimed and postponed in this cluster. */
@@ -152,9 +152,9 @@ export class LeaderLink implements JobOrigin {
   #linger: TimerHandle | undefined;
 
   constructor(
-    { address, open }: LeaderLinkOptions,
+    { address, open }: QueueLeaderLinkOptions,
     deps: LeaderLinkDeps,
-    events: LeaderLinkEvents,
+    events: QueueLeaderLinkEvents,
   ) {
     this.address = address;
     this.#open = open;
@@ -264,7 +264,7 @@ export class LeaderLink implements JobOrigin {
     return { jobs, entries };
   }
 
-  claim(claim: Omit<PartitionClaim, 'id'>, done: OnAnswer): void {
+  claim(claim: Omit<PartitionJobsClaim, 'id'>, done: OnAnswer): void {
     if (this.#stream === undefined) return done(undefined);
     this.#unsentClaims.push({ ...claim, id: ++this.#lastClaim });
     this.#claims.set(this.#lastClaim, done);
@@ -299,7 +299,7 @@ export class LeaderLink implements JobOrigin {
     stream?.cancel(new RpcError('CANCELLED', why));
     this.loseJobs(() => true, why);
     this.#failSent(why);
-    this.#pending.failUnsent(lostLockFailure(why));
+    this.#pending.failUnsent(lostJobLockFailure(why));
     this.#events.onClosed();
   }
 
@@ -310,8 +310,8 @@ export class LeaderLink implements JobOrigin {
     this.#unsentClaims.length = 0;
   }
 
-  #takeCredits(): TopicCredit[] {
-    const credits: TopicCredit[] = [];
+  #takeCredits(): TopicJobCredit[] {
+    const credits: TopicJobCredit[] = [];
     this.sources.forEach((source, topic) => {
       if (source.unsent !== 0) credits.push({ topic, change: source.unsent });
       source.unsent = 0;
@@ -472,7 +472,7 @@ export class LeaderLink implements JobOrigin {
       };
       this.#held.add(job);
       if (this.#state === 'active') this.#events.onJob(job);
-      else this.acknowledge(job, GIVE_BACK_ACTION);
+      else this.acknowledge(job, GIVE_BACK_JOB_ACTION);
     }
   }
 
@@ -582,7 +582,7 @@ export class LeaderLink implements JobOrigin {
 
   lose(job: HeldJob, why: string): void {
     if (!this.#held.delete(job)) return;
-    const failure = lostLockFailure(why);
+    const failure = lostJobLockFailure(why);
     job.ended = failure.message;
     job.onLost?.(failure);
     this.#events.onChanged();
@@ -604,4 +604,6 @@ const CANNOT_POSTPONE: AcknowledgementFailure = {
 
 const NEW_LEADER = 'the leader of its partition has changed';
 
-const EXPIRED_UNSENT = lostLockFailure('it expired before the acknowledgement reached the leader');
+const EXPIRED_UNSENT = lostJobLockFailure(
+  'it expired before the acknowledgement reached the leader',
+);

@@ -45,7 +45,7 @@ export interface JobOutcome {
   readonly message: string;
 }
 
-export interface OpenLeaderWork {
+export interface OpenWorkStreamMessage {
   readonly group: string;
   readonly topics: readonly string[];
   readonly holder: string;
@@ -57,7 +57,7 @@ export interface OpenLeaderWork {
 }
 
 /** Presents all jobs that a worker holds in a partition to its new leader. `topic` is an index into its topic list. */
-export interface PartitionClaim {
+export interface PartitionJobsClaim {
   readonly id: number;
   readonly topic: number;
   readonly partition: number;
@@ -72,7 +72,7 @@ export interface ClaimedJob {
   readonly attempt: number;
 }
 
-export interface ClaimResult extends JobOutcome {
+export interface JobClaimResult extends JobOutcome {
   /** The jobs that the worker must stop. Each id is an index into the claim's jobs. */
   readonly refused: readonly JobOutcome[];
 }
@@ -87,19 +87,19 @@ export interface CancelledJob {
  * Changes how many jobs of a topic the leader may send. In this and the following messages, `topic`
  * is an index into the worker's topic list, and times are on the worker's monotonic clock.
  */
-export interface TopicCredit {
+export interface TopicJobCredit {
   readonly topic: number;
   readonly change: number;
 }
 
 export interface LeaderWorkRequest {
-  readonly open: OpenLeaderWork | undefined;
+  readonly open: OpenWorkStreamMessage | undefined;
   readonly clockMs: number;
-  readonly credits: readonly TopicCredit[];
+  readonly credits: readonly TopicJobCredit[];
   readonly acknowledgements: readonly RangeAcknowledgement[];
   readonly stop: boolean;
   readonly leave: boolean;
-  readonly claims: readonly PartitionClaim[];
+  readonly claims: readonly PartitionJobsClaim[];
   readonly rests: boolean;
 }
 
@@ -134,7 +134,7 @@ export interface LeaderWorkResponse {
   readonly warning: string;
   readonly takesClaims: boolean;
   readonly isUnordered: boolean;
-  readonly claims: readonly ClaimResult[];
+  readonly claims: readonly JobClaimResult[];
   readonly cancelled: readonly CancelledJob[];
   readonly problems: readonly ReaderProblem[];
   readonly leaders: readonly TopicLeaders[];
@@ -149,7 +149,7 @@ export interface ReceivedWorkRequest extends Omit<
   MayLack<LeaderWorkRequest, 'claims' | 'rests'>,
   'open'
 > {
-  readonly open: MayLack<OpenLeaderWork, 'canClaim'> | undefined;
+  readonly open: MayLack<OpenWorkStreamMessage, 'canClaim'> | undefined;
 }
 
 /** A response as a worker gets it. Between brokers, an older leader leaves out the newer fields. */

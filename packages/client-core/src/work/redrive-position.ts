@@ -14,17 +14,20 @@
 import { ApiError } from '@relevo/base/errors';
 import { firstTimeline, timelineIdsOf } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
-import { errorIdOf } from './dead-letter.ts';
+import { deadLetterErrorId } from './dead-letter.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
-export const MARKS_SEPARATOR = ';';
+export const REDRIVE_MARKS_SEPARATOR = ';';
 
 /** Selects dead letters by error: `=ID` matches the error with that id, and `~TEXT` any error containing TEXT. */
-export type ErrorFilter = string;
+export type DeadLetterErrorFilter = string;
 
-export const matchesError = (filter: ErrorFilter, letter: DeadLetter): boolean =>
+export const matchesDeadLetterError = (
+  filter: DeadLetterErrorFilter,
+  letter: DeadLetter,
+): boolean =>
   filter.startsWith('=')
-    ? errorIdOf(letter) === filter.slice(1)
+    ? deadLetterErrorId(letter) === filter.slice(1)
     : letter.error.includes(filter.slice(1));
 
 interface StoredPosition {
@@ -32,14 +35,14 @@ interface StoredPosition {
   readonly metadata: string;
 }
 
-type Marks = readonly [runs: number[], filters: [ErrorFilter, number][]];
+type Marks = readonly [runs: number[], filters: [DeadLetterErrorFilter, number][]];
 
 export class RedrivePosition {
   readonly #topicId: string;
   #offset = 0;
   /** The offset ranges of dead letters that were resent or discarded. They are sorted, and never adjacent. */
   #settledRanges: { from: number; end: number }[] = [];
-  #filters = new Map<ErrorFilter, number>();
+  #filters = new Map<DeadLetterErrorFilter, number>();
   #hasStoredMarks = false;
 
   /**
@@ -61,7 +64,7 @@ export class RedrivePosition {
       metadata && timelineIdsOf({ topicId, timeline }).find((id) => metadata.startsWith(id));
     if (storedId === undefined) return;
     this.#offset = offset;
-    const marks = metadata.slice(storedId.length + MARKS_SEPARATOR.length);
+    const marks = metadata.slice(storedId.length + REDRIVE_MARKS_SEPARATOR.length);
     if (marks === '') return;
     const [runs, filters] = parseMarks(marks);
     for (let at = 0, end = 0; at < runs.length; at += 2) {
@@ -84,7 +87,7 @@ export class RedrivePosition {
   isSettled(offset: number, letter: DeadLetter): boolean {
     if (this.coversOffset(offset)) return true;
     for (const [filter, end] of this.#filters)
-      if (offset < end && matchesError(filter, letter)) return true;
+      if (offset < end && matchesDeadLetterError(filter, letter)) return true;
     return false;
   }
 
@@ -97,7 +100,7 @@ export class RedrivePosition {
   }
 
   /** Returns the offset below which all dead letters that match the error filter were resent or discarded. */
-  endOf(filter: ErrorFilter): number {
+  endOf(filter: DeadLetterErrorFilter): number {
     return this.#filters.get(filter) ?? 0;
   }
 
@@ -107,7 +110,7 @@ export class RedrivePosition {
     this.#filters = new Map([...this.#filters].filter(([, end]) => end > this.#offset));
   }
 
-  settleMatching(filter: ErrorFilter, end: number): void {
+  settleMatching(filter: DeadLetterErrorFilter, end: number): void {
     this.#filters.set(filter, Math.max(end, this.endOf(filter)));
   }
 
@@ -128,7 +131,7 @@ export class RedrivePosition {
       end - from,
     ]);
     const marks = this.hasMarks ? JSON.stringify([runs, [...this.#filters]]) : '';
-    const separator = this.#hasStoredMarks ? MARKS_SEPARATOR : '';
+    const separator = this.#hasStoredMarks ? REDRIVE_MARKS_SEPARATOR : '';
     return { offset: this.#offset, metadata: this.#topicId + separator + marks };
   }
 }

@@ -7,17 +7,17 @@ import { ERRORS } from '@relevo/base/errors';
 import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
-import { planCredit } from './credit-plan.ts';
-import type { JobDemand, CreditSource } from './credit-plan.ts';
+import { planJobCredit } from './credit-plan.ts';
+import type { JobDemand, JobCreditSource } from './credit-plan.ts';
 import { JobHandovers } from './job-handovers.ts';
 import type { PartitionLeader } from './job-handovers.ts';
-import { GIVE_BACK_ACTION, WORKER_JOBS_MAX } from './held-job.ts';
+import { GIVE_BACK_JOB_ACTION, WORKER_JOBS_MAX } from './held-job.ts';
 import type { HeldJob } from './held-job.ts';
-import { LeaderLink } from './leader-link.ts';
+import { QueueLeaderLink } from './leader-link.ts';
 import type { LeaderLinkDeps } from './leader-link.ts';
 import type { TopicLeaders } from './leader-messages.ts';
 
-export interface WorkSessionOptions {
+export interface QueueWorkerSessionOptions {
   readonly group: string;
   readonly memberId: string;
   readonly topics: readonly string[];
@@ -36,7 +36,7 @@ export interface WorkSessionDeps extends LeaderLinkDeps {
   readonly clusterSilentMs: () => number;
 }
 
-export interface WorkSessionOwner {
+export interface QueueWorkerSessionOwner {
   /** Returns how many jobs the worker wants now. Call `demandChanged` after a change. */
   demand(): JobDemand;
   /** Called after each message from a leader, which may have delivered new jobs. */
@@ -51,23 +51,23 @@ export interface WorkSessionOwner {
 
 const NO_DEMAND: JobDemand = { free: 0, prefetch: 0 };
 
-export class WorkSession {
+export class QueueWorkerSession {
   /** Set while a partition has no reachable leader. `sinceMs` is monotonic, and `why` names the partition. */
   stall: { readonly sinceMs: number; readonly why: string } | undefined;
   /** How many attempts a job gets, as a leader has last said. It can change while a job runs. */
   attemptsMax: number = Infinity;
-  readonly #options: WorkSessionOptions;
+  readonly #options: QueueWorkerSessionOptions;
   readonly #deps: WorkSessionDeps;
-  readonly #owner: WorkSessionOwner;
-  readonly #links = new Set<LeaderLink>();
+  readonly #owner: QueueWorkerSessionOwner;
+  readonly #links = new Set<QueueLeaderLink>();
   /** The links that take jobs, by address. */
-  readonly #active = new Map<string, LeaderLink>();
+  readonly #active = new Map<string, QueueLeaderLink>();
   /** The consecutive stream failures of each leader address. `timer` is the backoff before reconnecting. */
   readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
   readonly #handOvers: JobHandovers;
   /** What each link's last message has said about jobs that hold up partitions. */
-  readonly #problems = new WeakMap<LeaderLink, readonly ReaderProblem[] | undefined>();
-  #sources: readonly CreditSource[] = [];
+  readonly #problems = new WeakMap<QueueLeaderLink, readonly ReaderProblem[] | undefined>();
+  #sources: readonly JobCreditSource[] = [];
   /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
   #buffer: HeldJob[] = [];
   /** False if jobs have only one attempt: if the worker were killed, prefetched jobs would fail without starting. */
@@ -82,7 +82,11 @@ export class WorkSession {
   #onLeft: (() => void) | undefined;
 
   /** Call `leadersChanged` to start. */
-  constructor(options: WorkSessionOptions, deps: WorkSessionDeps, owner: WorkSessionOwner) {
+  constructor(
+    options: QueueWorkerSessionOptions,
+    deps: WorkSessionDeps,
+    owner: QueueWorkerSessionOwner,
+  ) {
     this.#options = options;
     this.#deps = deps;
     this.#owner = owner;
@@ -107,7 +111,7 @@ export class WorkSession {
     for (;;) {
       const job = this.#buffer.shift();
       if (job === undefined || canStart(job, nowMs)) return job;
-      job.origin.acknowledge(job, GIVE_BACK_ACTION);
+      job.origin.acknowledge(job, GIVE_BACK_JOB_ACTION);
     }
   }
 
@@ -193,7 +197,7 @@ export class WorkSession {
     // target fluctuates, and each small drop would otherwise return jobs.
     const keptMax = demand.free + 2 * demand.prefetch;
     this.#giveBackUnless((job, index) => index < keptMax && canStart(job, nowMs));
-    planCredit(this.#sources, demand, this.#buffer.length, nowMs);
+    planJobCredit(this.#sources, demand, this.#buffer.length, nowMs);
     this.#isFlushDue = false;
     const isIdle = demand.free > 0 || demand.prefetch === 0;
     // A worker that is closing has active links only to claim its running jobs.
@@ -209,18 +213,18 @@ export class WorkSession {
   #giveBackUnless(isKept: (job: HeldJob, index: number) => boolean): void {
     this.#buffer = this.#buffer.filter((job, index) => {
       if (isKept(job, index)) return true;
-      job.origin.acknowledge(job, GIVE_BACK_ACTION);
+      job.origin.acknowledge(job, GIVE_BACK_JOB_ACTION);
       return false;
     });
   }
 
-  #retire(link: LeaderLink): void {
+  #retire(link: QueueLeaderLink): void {
     this.#active.delete(link.address);
     link.stopTakingJobs();
     this.#giveBackUnless(({ origin }) => origin !== link);
   }
 
-  #linkTo(address: string): LeaderLink | undefined {
+  #linkTo(address: string): QueueLeaderLink | undefined {
     const known = this.#active.get(address);
     if (known !== undefined || this.#failures.get(address)?.timer !== undefined) return known;
     const { group, memberId, topics, isPrioritized: prioritized, metadataIndex } = this.#options;
@@ -231,7 +235,7 @@ export class WorkSession {
       metadataIndex,
       holder: `${memberId}/${++this.#linksOpened}`,
     };
-    const link: LeaderLink = new LeaderLink({ address, open }, this.#deps, {
+    const link: QueueLeaderLink = new QueueLeaderLink({ address, open }, this.#deps, {
       awaitsFailover: () => this.#awaitsFailover,
       onRules: ({ attemptsMax, takesClaims = false, isUnordered = false, problems }) => {
         this.#problems.set(link, problems);
@@ -243,7 +247,7 @@ export class WorkSession {
       onLeaders: (leaders) => this.#owner.onLeaders?.(leaders),
       onJob: (job) => {
         if (this.#handOvers.isFromReplacedLeader(job))
-          return link.acknowledge(job, GIVE_BACK_ACTION);
+          return link.acknowledge(job, GIVE_BACK_JOB_ACTION);
         const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);
         this.#buffer.splice(before + 1, 0, job);
       },
@@ -264,7 +268,7 @@ export class WorkSession {
     return link;
   }
 
-  #onBroken(link: LeaderLink, error: RpcError): void {
+  #onBroken(link: QueueLeaderLink, error: RpcError): void {
     const { timers, random, logger } = this.#deps;
     const { address } = link;
     logger.debug('a stream for jobs has ended', { address, why: error.message });

@@ -165,7 +165,7 @@ export interface ConsumerSettings {
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
-export const READING_OPTION_NAMES: OptionNames<ReadingOptions<never, never>> = {
+export const COMMON_CONSUMER_OPTION_NAMES: OptionNames<ReadingOptions<never, never>> = {
   from: true,
   isolation: true,
   rack: true,
@@ -187,7 +187,7 @@ export const READING_OPTION_NAMES: OptionNames<ReadingOptions<never, never>> = {
 const NAMES: OptionNames<Omit<ConsumerOptions<never, never>, 'group'>> = {
   topics: true,
   partitions: true,
-  ...READING_OPTION_NAMES,
+  ...COMMON_CONSUMER_OPTION_NAMES,
 };
 const START_NAMES: OptionNames<PartitionStart> = {
   topic: true,
@@ -206,11 +206,11 @@ export function consumerSettings<Key, Value>(
   const { topics = [], partitions = [] } = options;
   const reads = (wanted: string): boolean =>
     topics.includes(wanted) || partitions.some(({ topic }) => topic === wanted);
-  return readingSettings(options, reads);
+  return commonConsumerSettings(options, reads);
 }
 
 /** Validates the options that consumers with and without a group share, and fills in defaults. */
-export function readingSettings<Key, Value>(
+export function commonConsumerSettings<Key, Value>(
   options: ReadingOptions<Key, Value>,
   reads: (topic: string) => boolean,
 ): ConsumerSettings {
@@ -284,7 +284,7 @@ export function checkedStartPosition(from: StartPosition): StartPosition {
   if ('offset' in from) {
     checkOptionNames('start offset', from, { offset: true, leaderEpoch: true });
     checkedOffset(from.offset);
-    checkedEpoch(from.leaderEpoch);
+    checkLeaderEpochOption(from.leaderEpoch);
     return from;
   }
   checkOptionNames('start time', from, { timestamp: true });
@@ -292,7 +292,7 @@ export function checkedStartPosition(from: StartPosition): StartPosition {
   return from;
 }
 
-export function checkedEpoch(epoch: number | undefined): void {
+export function checkLeaderEpochOption(epoch: number | undefined): void {
   if (epoch === undefined || (Number.isSafeInteger(epoch) && epoch >= -1)) return;
   throw new RelevoError(
     'INVALID_ARGUMENT',
@@ -308,7 +308,7 @@ export function checkedOffset(offset: number): number {
   );
 }
 
-export function wireTimestamp(
+export function startPositionWireTimestamp(
   start: 'earliest' | 'latest' | { readonly timestamp: number },
 ): number {
   if (start === 'earliest') return EARLIEST_TIMESTAMP;

@@ -7,7 +7,7 @@
  */
 import { Readable } from 'node:stream';
 import { partitionName } from '@relevo/base/ids';
-import type { TopicView, ViewChange } from '@relevo/client-connection/cluster-view';
+import type { TopicView, ClusterViewChange } from '@relevo/client-connection/cluster-view';
 import {
   RelevoError,
   abortedError,
@@ -22,7 +22,7 @@ import type { Activity } from '../health/health.ts';
 import { listOffsetsCall, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
 import {
-  checkedEpoch,
+  checkLeaderEpochOption,
   checkedOffset,
   checkedStartPosition,
   consumerSettings,
@@ -37,7 +37,7 @@ import type {
   StartPosition,
 } from './consumer-options.ts';
 import type { PartitionReader } from './partition-reader.ts';
-import { PartitionSet } from './partition-set.ts';
+import { ConsumedPartitionSet } from './partition-set.ts';
 import type { PartitionSetDeps } from './partition-set.ts';
 import { mayResolveToLogEnd } from './start-offsets.ts';
 
@@ -83,7 +83,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   readonly #deps: ConsumerDeps;
   readonly #options: ConsumerOptions<Key, Value>;
   readonly #settings: ConsumerSettings;
-  readonly #partitions: PartitionSet<Key, Value>;
+  readonly #partitions: ConsumedPartitionSet<Key, Value>;
   /** The topics of the `topics` option, by topic id. Partitions that are added to them later are consumed too. */
   readonly #subscribed = new Map<string, TopicView>();
   readonly #abort = new AbortController();
@@ -106,7 +106,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     this.#deps = deps;
     this.#options = options;
     this.#settings = consumerSettings(options);
-    this.#partitions = new PartitionSet(options, this.#settings, deps, {
+    this.#partitions = new ConsumedPartitionSet(options, this.#settings, deps, {
       onEmpty: () => this.#closeAtEnd(),
       handlers: () => this.#handlers(),
       onFailed: () => this.#detach(),
@@ -164,7 +164,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   /** Continues the partition at `offset`, or at the first record after it. Starts the consumer if necessary. */
   async seek(to: PartitionOffset): Promise<void> {
     checkedOffset(to.offset);
-    checkedEpoch(to.leaderEpoch);
+    checkLeaderEpochOption(to.leaderEpoch);
     await this.#assigned();
     const reader = this.#reader(to);
     this.#partitions.moveTo(reader, to.offset, to.leaderEpoch);
@@ -341,7 +341,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
 
   // ------------------------------------------------------------------------------------------ events
 
-  #onMetadata(change: ViewChange): void {
+  #onMetadata(change: ClusterViewChange): void {
     for (const { topicId, name } of change.deleted) {
       const isRead = this.#partitions.readers.some((reader) => reader.topicId === topicId);
       if (isRead) this.#onDeleted(name);

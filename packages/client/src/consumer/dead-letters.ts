@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { Call } from '../health/pending-calls.ts';
+import type { PendingCallLabel } from '../health/pending-calls.ts';
 import { Accumulator } from '../producer/accumulator.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';
@@ -37,7 +37,10 @@ const SETTINGS = {
 };
 
 /** How health checks name a dead letter that the cluster has not acknowledged. */
-export const DEAD_LETTER_CALL: Call = { call: 'the write of a dead letter', cause: 'unavailable' };
+export const PENDING_DEAD_LETTER_LABEL: PendingCallLabel = {
+  call: 'the write of a dead letter',
+  cause: 'unavailable',
+};
 
 export class DeadLetterWriter {
   readonly #deps: AccumulatorDeps;

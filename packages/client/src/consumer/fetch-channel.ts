@@ -3,7 +3,7 @@
  * at most one of them. So a busy partition can be fetched again at once, while idle partitions wait
  * for new records in another request.
  */
-import { ArrivalWatch } from '@relevo/base/arrival-watch';
+import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
@@ -45,7 +45,7 @@ export class FetchChannel {
   readonly #events: FetchChannelEvents;
   readonly #maxWaitMs: number;
   readonly #sent = new Map<number, SentFetch>();
-  readonly #arrival = new ArrivalWatch();
+  readonly #arrival = new MessageArrivalWatch();
   readonly #window: FetchWindow;
   #stream: MessageStream<FetchRequest> | undefined;
   #nextCorrelationId = 1;

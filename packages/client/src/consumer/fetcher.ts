@@ -23,7 +23,7 @@ import {
   isAuthenticationFailure,
 } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import type { Figures } from '../figures.ts';
+import type { ClientMetricCounters } from '../figures.ts';
 import { wireIsolation } from '../isolation.ts';
 import type { ConsumerSettings } from './consumer-options.ts';
 import { FetchChannel } from './fetch-channel.ts';
@@ -54,7 +54,7 @@ export interface FetcherDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly connections: Connections;
-  readonly figures: Figures;
+  readonly figures: ClientMetricCounters;
 }
 
 /** A whole fetch response may be this many times as large as `fetchBytes`, the limit for one partition. */

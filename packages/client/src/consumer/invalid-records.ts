@@ -3,9 +3,13 @@ import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { Call } from '../health/pending-calls.ts';
+import type { PendingCallLabel } from '../health/pending-calls.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
-import { DEAD_LETTER_CALL, DeadLetterWriter, warnIfNoDeadLetterTopic } from './dead-letters.ts';
+import {
+  PENDING_DEAD_LETTER_LABEL,
+  DeadLetterWriter,
+  warnIfNoDeadLetterTopic,
+} from './dead-letters.ts';
 import type { DeadLetter } from './dead-letters.ts';
 
 /** A record that could not be deserialized, as it is in the log. */
@@ -38,8 +42,10 @@ export class InvalidRecordHandler {
   }
 
   /** What a promise from `applyPolicy` waits for. */
-  get call(): Call {
-    return typeof this.#policy === 'object' ? DEAD_LETTER_CALL : { call: 'onInvalidRecord' };
+  get call(): PendingCallLabel {
+    return typeof this.#policy === 'object'
+      ? PENDING_DEAD_LETTER_LABEL
+      : { call: 'onInvalidRecord' };
   }
 
   deadLetterTo(deadLetterTopic: string, group: string): void {

@@ -16,7 +16,7 @@ import type { Crc32c, TimerHandle } from '@relevo/base/ports';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { BatchError } from '@relevo/record/batch-error';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -45,7 +45,7 @@ interface EpochStart {
 
 interface Chunk {
   readonly bytes: Buffer;
-  readonly filter: BatchFilter;
+  readonly filter: ReadBatchFilter;
   readonly slices: Iterator<BatchSlice, void, undefined>;
 }
 
@@ -58,7 +58,7 @@ interface OpenBatch {
 }
 
 /** The result of `load`. A promise means that a batch is being decompressed: call `load` again after it. */
-export type LoadResult = 'loaded' | 'empty' | Promise<void>;
+export type BatchLoadResult = 'loaded' | 'empty' | Promise<void>;
 
 export class PartitionReader {
   readonly topic: string;
@@ -296,7 +296,7 @@ export class PartitionReader {
 
   /** Buffers fetched batches and advances the fetch offset, so the next request can be sent before they are read. */
   push(batches: Uint8Array, aborted: readonly AbortedTransaction[]): void {
-    const filter = new BatchFilter(aborted);
+    const filter = new ReadBatchFilter(aborted);
     const bytes = asBuffer(batches);
     let next = this.fetchOffset ?? 0;
     let end = 0;
@@ -364,7 +364,7 @@ export class PartitionReader {
   }
 
   /** Opens the next batch with unread records. Throws CORRUPT_RECORDS. */
-  load(): LoadResult {
+  load(): BatchLoadResult {
     for (;;) {
       this.#closeBatch();
       const slice = this.#nextSlice();

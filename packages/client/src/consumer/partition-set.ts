@@ -15,9 +15,9 @@ import type { Connections } from '@relevo/client-connection/connections';
 import { RelevoError, toRelevoError, closedError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { CloseDeadline } from '../close-deadline.ts';
-import type { Figures } from '../figures.ts';
+import type { ClientMetricCounters } from '../figures.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
-import { ReadingActivity } from '../health/activity.ts';
+import { ConsumerHealthActivity } from '../health/activity.ts';
 import { withHealthProblem } from '../health/failures.ts';
 import { SCHEMA_LOOKUP_CALL } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
@@ -35,7 +35,7 @@ import { deserializersOf } from './deserializers.ts';
 import { Fetcher } from './fetcher.ts';
 import { InvalidRecordHandler } from './invalid-records.ts';
 import { PartitionReader } from './partition-reader.ts';
-import type { LoadResult } from './partition-reader.ts';
+import type { BatchLoadResult } from './partition-reader.ts';
 import { StartOffsetResolver } from './start-offsets.ts';
 import { WaitingReads } from './waiting-reads.ts';
 
@@ -44,16 +44,16 @@ export interface PartitionSetDeps {
   readonly metadata: Metadata;
   readonly connections: Connections;
   readonly deadline?: CloseDeadline;
-  readonly figures: Figures;
+  readonly figures: ClientMetricCounters;
   readonly tracing?: Tracing | undefined;
   /** Finds the decoder for a record of a topic from `defineTopic`. The decoded fields replace the raw ones. */
   readonly decoderOf?: DecoderOf<object> | undefined;
 }
 
-export interface PartitionSetEvents {
+export interface ConsumedPartitionSetEvents {
   /** Whether the topic is subscribed to only through a pattern, and not by name. Default: no. */
   readonly isOfPattern?: (topic: string) => boolean;
-  /** Whether records may be returned to the application now. Call `PartitionSet.serve` when it turns true again. */
+  /** Whether records may be returned to the application now. Call `ConsumedPartitionSet.serve` when it turns true again. */
   readonly mayRead?: () => boolean;
   /** Called when `from: 'latest'` has been resolved to an offset. Fetching waits for the returned promise. */
   readonly onStartAtEnd?: (reader: PartitionReader, offset: number) => Promise<void>;
@@ -71,18 +71,18 @@ export interface PartitionSetEvents {
 }
 
 /** Builds the value that a read returns for a record. Do not keep `view`: it is reused for the next record. */
-export type MakeItem<Key, Value, Item> = (
+export type BuildConsumedItem<Key, Value, Item> = (
   record: ConsumedRecord<Key, Value>,
   reader: PartitionReader,
   view: RecordView,
 ) => Item;
 
-export class PartitionSet<Key, Value> {
-  readonly activity: ReadingActivity;
+export class ConsumedPartitionSet<Key, Value> {
+  readonly activity: ConsumerHealthActivity;
   readonly #deps: PartitionSetDeps;
   readonly #options: ReadingOptions<Key, Value>;
   readonly #settings: ConsumerSettings;
-  readonly #events: PartitionSetEvents;
+  readonly #events: ConsumedPartitionSetEvents;
   readonly #key: Serializer<never, Key>;
   readonly #value: Serializer<never, Value>;
   readonly #invalid: InvalidRecordHandler;
@@ -101,7 +101,7 @@ export class PartitionSet<Key, Value> {
     options: ReadingOptions<Key, Value>,
     settings: ConsumerSettings,
     deps: PartitionSetDeps,
-    events: PartitionSetEvents,
+    events: ConsumedPartitionSetEvents,
   ) {
     this.#deps = deps;
     this.#options = options;
@@ -111,7 +111,7 @@ export class PartitionSet<Key, Value> {
     this.#key = key;
     this.#value = value;
     this.#invalid = new InvalidRecordHandler(settings.onInvalidRecord, deps);
-    this.activity = new ReadingActivity(deps.ports, {
+    this.activity = new ConsumerHealthActivity(deps.ports, {
       readers: () => this.#readers,
       handlers: () => events.handlers?.(),
     });
@@ -274,7 +274,7 @@ export class PartitionSet<Key, Value> {
     return this.#waiting.wait(take);
   }
 
-  take<Item>(make: MakeItem<Key, Value, Item>): Item | undefined {
+  take<Item>(make: BuildConsumedItem<Key, Value, Item>): Item | undefined {
     for (;;) {
       const reader = this.#nextReadable();
       const view = reader === undefined ? undefined : this.#peek(reader);
@@ -290,7 +290,7 @@ export class PartitionSet<Key, Value> {
 
   /** Takes the next records of one batch, up to `limit`. Returns undefined if no record is ready. */
   takeBatch<Item>(
-    make: MakeItem<Key, Value, Item>,
+    make: BuildConsumedItem<Key, Value, Item>,
     limit: (reader: PartitionReader) => number = () => Infinity,
   ): Item[] | undefined {
     for (;;) {
@@ -349,7 +349,7 @@ export class PartitionSet<Key, Value> {
   }
 
   #load(reader: PartitionReader): boolean {
-    let result: LoadResult;
+    let result: BatchLoadResult;
     try {
       result = reader.load();
     } catch (error) {

@@ -5,7 +5,7 @@ import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Isolation } from '../isolation.ts';
 import { listOffsetsCall, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
 import type { OffsetLookupDeps, OffsetQuery } from '../offset-lookup.ts';
-import { wireTimestamp } from './consumer-options.ts';
+import { startPositionWireTimestamp } from './consumer-options.ts';
 import type { StartPosition } from './consumer-options.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
@@ -42,7 +42,7 @@ export class StartOffsetResolver {
       if (start === undefined) continue;
       if (typeof start === 'object' && 'offset' in start) {
         reader.moveTo(start.offset, start.leaderEpoch);
-      } else open.set(offsetQueryOf(reader, wireTimestamp(start)), reader);
+      } else open.set(offsetQueryOf(reader, startPositionWireTimestamp(start)), reader);
     }
     if (open.size > 0) this.#lookUp(open);
   }

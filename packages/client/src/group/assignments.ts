@@ -11,29 +11,29 @@ import type { RelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import {
   deferred,
-  isDoneBefore,
+  isDoneBeforeAbort,
   isDoneWithin,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
+import type { ConsumedPartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { mayResolveToLogEnd } from '../consumer/start-offsets.ts';
-import { missingTopicProblems, waitProblems } from '../health/activity.ts';
+import { missingTopicProblems, stalledOperationProblems } from '../health/activity.ts';
 import type { Activity, HealthProblem } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
-import { Callbacks } from './callbacks.ts';
-import { Ownership } from './ownership.ts';
+import { ConsumerCallbackRunner } from './callbacks.ts';
+import { PartitionOwnership } from './ownership.ts';
 import { FormerAssignments } from './former-assignments.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { untilGroupStarted } from './group-start.ts';
 import { Membership } from './membership.ts';
-import type { Loss } from './membership.ts';
+import type { GroupMembershipLoss } from './membership.ts';
 import { GroupOffsets, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
-import { SlowRecords, busyRecordsText } from './slow-records.ts';
-import type { BusyRecords } from './slow-records.ts';
+import { SlowRecordMonitor, recordsBeingHandledText } from './slow-records.ts';
+import type { RecordsBeingHandled } from './slow-records.ts';
 
 export interface AssignmentEvents {
   /** Called when a heartbeat confirms the assignment. `slow` identifies the records whose processing hangs. */
@@ -41,7 +41,7 @@ export interface AssignmentEvents {
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
   /** Returns the records that the application is processing right now. */
-  busy?(): readonly BusyRecords[];
+  busy?(): readonly RecordsBeingHandled[];
   /** Returns all that `health()` knows of this member, for its coordinator. */
   reported(): Activity;
   /** Returns the names of partitions whose commit is put off on purpose. They are reported like paused ones. */
@@ -64,16 +64,16 @@ const RECORDS_LOGGED_MAX = 20;
 export class Assignments<Key, Value> {
   readonly membership: Membership;
   readonly offsets: GroupOffsets;
-  readonly slowRecords: SlowRecords;
-  readonly callbacks: Callbacks;
+  readonly slowRecords: SlowRecordMonitor;
+  readonly callbacks: ConsumerCallbackRunner;
   /** Records whose handler the SDK has postponed. They must not trigger the warning about slow handlers. */
   readonly heldBack: Set<object> = new Set();
   readonly #listeners: Listeners;
   readonly #settings: GroupSettings;
   readonly #deps: PartitionSetDeps;
-  readonly #partitions: PartitionSet<Key, Value>;
+  readonly #partitions: ConsumedPartitionSet<Key, Value>;
   readonly #events: AssignmentEvents;
-  readonly #ownerships = new Map<PartitionReader, Ownership>();
+  readonly #ownerships = new Map<PartitionReader, PartitionOwnership>();
   readonly #earlier = new FormerAssignments();
   /** The partition count of each topic at the time when the consumer joined, by topic id. */
   #partitionCountsAtJoin: ReadonlyMap<string, number> = new Map();
@@ -81,9 +81,12 @@ export class Assignments<Key, Value> {
   readonly #finished = deferred<void>();
   #revoking: Promise<void> = Promise.resolve();
   /** Start offsets that must be committed before their partitions are read. */
-  readonly #uncommittedStarts: { readonly ownership: Ownership; readonly offset: number }[] = [];
+  readonly #uncommittedStarts: {
+    readonly ownership: PartitionOwnership;
+    readonly offset: number;
+  }[] = [];
   /** The partitions that wait for their committed offsets, and since when, in monotonic ms. */
-  readonly #awaitingOffsets = new Map<readonly Ownership[], number>();
+  readonly #awaitingOffsets = new Map<readonly PartitionOwnership[], number>();
   #committingStarts: Promise<void> | undefined;
   #commitTimer: TimerHandle | undefined;
   #isEnding = false;
@@ -98,7 +101,7 @@ export class Assignments<Key, Value> {
     listeners: Listeners,
     settings: GroupSettings & { readonly memberId: string },
     deps: PartitionSetDeps,
-    partitions: PartitionSet<Key, Value>,
+    partitions: ConsumedPartitionSet<Key, Value>,
     events: AssignmentEvents,
   ) {
     this.#listeners = listeners;
@@ -110,8 +113,8 @@ export class Assignments<Key, Value> {
     const { rack } = settings.reading;
     const { topics, topicPattern } = settings;
     const subscription = { topics, topicPattern };
-    this.callbacks = new Callbacks(partitions.activity);
-    this.slowRecords = new SlowRecords(group, deps.ports);
+    this.callbacks = new ConsumerCallbackRunner(partitions.activity);
+    this.slowRecords = new SlowRecordMonitor(group, deps.ports);
     const reporter = new HealthReporter(deps.ports.clock, {
       activity: () => events.reported(),
       paused: () =>
@@ -185,7 +188,7 @@ export class Assignments<Key, Value> {
       ...work,
       state: this.membership.lastEpoch === 0 ? 'starting' : state,
       problems: problems.concat(
-        waitProblems('unavailable', this.membership.joining, ports.clock),
+        stalledOperationProblems('unavailable', this.membership.joining, ports.clock),
         missingTopicProblems(this.#settings.topics, metadata.view),
         this.#offsetProblems(),
       ),
@@ -206,17 +209,17 @@ export class Assignments<Key, Value> {
   }
 
   /** All partitions of this consumer, including those that are being revoked. */
-  get ownerships(): readonly Ownership[] {
+  get ownerships(): readonly PartitionOwnership[] {
     return [...this.#ownerships.values()];
   }
 
-  ownershipOf(reader: PartitionReader): Ownership {
+  ownershipOf(reader: PartitionReader): PartitionOwnership {
     const ownership = this.#ownerships.get(reader);
     if (ownership === undefined) throw new Error(`${reader.name} is read, but not assigned`);
     return ownership;
   }
 
-  find({ topic, partition }: TopicPartition): Ownership | undefined {
+  find({ topic, partition }: TopicPartition): PartitionOwnership | undefined {
     for (const ownership of this.#ownerships.values()) {
       if (ownership.partition === partition && ownership.topic === topic) return ownership;
     }
@@ -227,14 +230,14 @@ export class Assignments<Key, Value> {
    * Finds the partition for a commit. Returns undefined if the consumer does not own it, or got the
    * record during an earlier assignment, after which other members may have committed further.
    */
-  findFor(at: TopicPartition & { readonly offset: number }): Ownership | undefined {
+  findFor(at: TopicPartition & { readonly offset: number }): PartitionOwnership | undefined {
     const ownership = this.find(at);
     return ownership === undefined || this.#earlier.isBefore(ownership, at.offset)
       ? undefined
       : ownership;
   }
 
-  /** Whether partitions drain before they are given up, as `Ownership` explains. */
+  /** Whether partitions drain before they are given up, as `PartitionOwnership` explains. */
   get mayDrain(): boolean {
     return this.#mayDrain;
   }
@@ -246,7 +249,7 @@ export class Assignments<Key, Value> {
   }
 
   /** Commits what was processed since the last commit. */
-  async commit(ownerships: readonly Ownership[] = this.ownerships): Promise<void> {
+  async commit(ownerships: readonly PartitionOwnership[] = this.ownerships): Promise<void> {
     const news = ownerships.flatMap((ownership) => {
       const reached = ownership.isLost ? undefined : ownership.reached();
       if (reached === undefined || reached.offset === ownership.committed?.offset) return [];
@@ -269,7 +272,7 @@ export class Assignments<Key, Value> {
   }
 
   /** Reads these partitions again from their committed offsets, because a transaction has failed. */
-  rewind(ownerships: readonly Ownership[]): void {
+  rewind(ownerships: readonly PartitionOwnership[]): void {
     for (const ownership of ownerships) {
       this.#noteDropped(ownership);
       ownership.rewinds++;
@@ -291,7 +294,7 @@ export class Assignments<Key, Value> {
     return dropped;
   }
 
-  #noteDropped(ownership: Ownership): void {
+  #noteDropped(ownership: PartitionOwnership): void {
     if (ownership.hasNewRecords) this.#dropped = ownership.name;
     ownership.hasNewRecords = false;
   }
@@ -335,7 +338,7 @@ export class Assignments<Key, Value> {
       const topic = { name: each.topic, topicId: each.topicId };
       const reader = this.#partitions.add(topic, each.partition, undefined);
       reader.isPaused = this.isPaused;
-      const ownership = new Ownership(each, reader, { sinceMs, reason });
+      const ownership = new PartitionOwnership(each, reader, { sinceMs, reason });
       this.#ownerships.set(reader, ownership);
       return ownership;
     });
@@ -350,7 +353,7 @@ export class Assignments<Key, Value> {
   }
 
   #beginOrFail(
-    ownerships: readonly Ownership[],
+    ownerships: readonly PartitionOwnership[],
     committed: Promise<readonly CommittedOffset[]>,
   ): void {
     this.#awaitingOffsets.set(ownerships, this.#deps.ports.clock.monotonicMs());
@@ -403,7 +406,7 @@ export class Assignments<Key, Value> {
   }
 
   async #retryUntilAnswered<Answer>(
-    ownerships: readonly Ownership[],
+    ownerships: readonly PartitionOwnership[],
     call: () => Promise<Answer>,
   ): Promise<Answer> {
     for (;;) {
@@ -420,7 +423,7 @@ export class Assignments<Key, Value> {
   }
 
   async #begin(
-    ownerships: readonly Ownership[],
+    ownerships: readonly PartitionOwnership[],
     committed: Promise<readonly CommittedOffset[]>,
   ): Promise<void> {
     const offsets = new Map(
@@ -452,7 +455,7 @@ export class Assignments<Key, Value> {
   }
 
   /** Logs where partitions without a committed offset start, so that no records are skipped silently. */
-  #logStart(uncommitted: readonly Ownership[]): void {
+  #logStart(uncommitted: readonly PartitionOwnership[]): void {
     const { group, reading } = this.#settings;
     const { from } = reading;
     const partitions = uncommitted.flatMap(({ reader, name }) =>
@@ -505,7 +508,7 @@ export class Assignments<Key, Value> {
   }
 
   async #finish(
-    ownerships: readonly Ownership[],
+    ownerships: readonly PartitionOwnership[],
     reason: string,
     timeoutMs: number,
   ): Promise<void> {
@@ -518,7 +521,7 @@ export class Assignments<Key, Value> {
       const busy = this.busy().filter(({ ownership }) => ownerships.includes(ownership));
       logger.warn('processing takes too long: giving up the partitions', {
         partitions,
-        records: busy.slice(0, RECORDS_LOGGED_MAX).map(busyRecordsText),
+        records: busy.slice(0, RECORDS_LOGGED_MAX).map(recordsBeingHandledText),
         timeoutMs,
       });
       for (const ownership of ownerships) ownership.abort();
@@ -535,11 +538,11 @@ export class Assignments<Key, Value> {
     }
     // Wait for running commits: a late retry could overwrite the next owner's offsets.
     await this.#isDone(this.offsets.settled(), endMs);
-    await isDoneBefore(this.#deps.deadline?.passed, this.autoCommit(ours));
+    await isDoneBeforeAbort(this.#deps.deadline?.passed, this.autoCommit(ours));
   }
 
   /** Lets the partitions drain for a part of `timeoutMs`, and warns of finished records that stay uncommitted. */
-  async #drain(ownerships: readonly Ownership[], timeoutMs: number): Promise<void> {
+  async #drain(ownerships: readonly PartitionOwnership[], timeoutMs: number): Promise<void> {
     const draining = ownerships.filter((ownership) => ownership.startDraining());
     if (draining.length === 0) return;
     const { timers, logger } = this.#deps.ports;
@@ -563,7 +566,7 @@ export class Assignments<Key, Value> {
   }
 
   /** Commits if `autoCommit` is on. A failure is only logged. */
-  async autoCommit(ownerships: readonly Ownership[]): Promise<void> {
+  async autoCommit(ownerships: readonly PartitionOwnership[]): Promise<void> {
     if (!this.#settings.autoCommit) return;
     const { logger } = this.#deps.ports;
     try {
@@ -579,7 +582,7 @@ export class Assignments<Key, Value> {
     }
   }
 
-  #lose({ code, reason }: Loss): void {
+  #lose({ code, reason }: GroupMembershipLoss): void {
     const ownerships = this.ownerships;
     for (const ownership of ownerships) {
       ownership.lose();
@@ -600,7 +603,7 @@ export class Assignments<Key, Value> {
   // --------------------------------------------------------------------------------------------- tools
 
   /** Returns the records that the application is processing right now. */
-  busy(): BusyRecords[] {
+  busy(): RecordsBeingHandled[] {
     return this.#events.busy?.().filter(({ id }) => !this.heldBack.has(id)) ?? [];
   }
 
@@ -608,7 +611,7 @@ export class Assignments<Key, Value> {
     return this.#settings.rebalanceTimeoutMs * FINISH_PART;
   }
 
-  #changeOf(ownerships: readonly Ownership[], reason: string): AssignmentChange {
+  #changeOf(ownerships: readonly PartitionOwnership[], reason: string): AssignmentChange {
     const partitions = ownerships.map(({ topic, partition }) => ({ topic, partition }));
     return { partitions, reason, memberEpoch: this.membership.lastEpoch };
   }

@@ -1,15 +1,15 @@
 /** Calls `onAssigned`, `onRevoked` and `onLost` of the application, one after the other. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { callbackError } from '@relevo/client-connection/errors';
-import type { ReadingActivity } from '../health/activity.ts';
+import type { ConsumerHealthActivity } from '../health/activity.ts';
 
-export class Callbacks {
+export class ConsumerCallbackRunner {
   readonly #context = new AsyncLocalStorage<number>();
   #calls = 0;
   #last: Promise<unknown> = Promise.resolve();
-  readonly #activity: ReadingActivity;
+  readonly #activity: ConsumerHealthActivity;
 
-  constructor(activity: ReadingActivity) {
+  constructor(activity: ConsumerHealthActivity) {
     this.#activity = activity;
   }
 

@@ -10,7 +10,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { HeartbeatBatcher } from '@relevo/client-core/group/heartbeat-batcher';
-import type { RenewedMember } from '@relevo/client-core/group/heartbeat-batcher';
+import type { HeartbeatingGroupMember } from '@relevo/client-core/group/heartbeat-batcher';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService, memberResponse } from '@relevo/rpc/gen/client/groups';
 import type {
@@ -38,12 +38,12 @@ export interface LinkDeps {
 }
 
 /** How the stream to the coordinator ended. `cut` is a disconnect, after which the member may soon be evicted. */
-export type LinkEnd = 'cut' | 'ended by the coordinator';
+export type CoordinatorLinkEnd = 'cut' | 'ended by the coordinator';
 
-export interface LinkEvents {
+export interface CoordinatorLinkEvents {
   /** Called for each new stream. Its first message must be a heartbeat with the member's full state. */
   onOpened(): void;
-  onEnded(how: LinkEnd): void;
+  onEnded(how: CoordinatorLinkEnd): void;
   /** Called when the coordinator changes to a broker that this member has not already tried during this outage. */
   onNewCoordinator(): void;
   /** The coordinator asks for a heartbeat. */
@@ -67,7 +67,7 @@ const RENEWALS = new WeakMap<Channel, HeartbeatBatcher<GroupHeartbeatResponse>>(
 export class CoordinatorLink {
   readonly #group: string;
   readonly #deps: LinkDeps;
-  readonly #events: LinkEvents;
+  readonly #events: CoordinatorLinkEvents;
   readonly #answers = new Map<number, AnswerHandler>();
   #stream: MessageStream<MemberRequest> | undefined;
   #heartbeatBatcher: HeartbeatBatcher<GroupHeartbeatResponse> | undefined;
@@ -85,7 +85,7 @@ export class CoordinatorLink {
   #aloneSinceMs: number | undefined;
   #reportMs = 0;
 
-  constructor(group: string, deps: LinkDeps, events: LinkEvents) {
+  constructor(group: string, deps: LinkDeps, events: CoordinatorLinkEvents) {
     this.#group = group;
     this.#deps = deps;
     this.#events = events;
@@ -140,7 +140,7 @@ export class CoordinatorLink {
    * Sends a heartbeat that has no changes to report, in one request with those of other members on
    * this connection. If `onAnswer` gets undefined, the caller must send a normal heartbeat.
    */
-  renew(member: RenewedMember, onAnswer: AnswerHandler): void {
+  renew(member: HeartbeatingGroupMember, onAnswer: AnswerHandler): void {
     const correlationId = this.#nextId++;
     this.#answers.set(correlationId, onAnswer);
     this.#heartbeatBatcher?.add({

@@ -2,7 +2,7 @@
  * Which broker coordinates a group: the leader of the partition that has the group's state. So a client that watches the
  * metadata knows a new coordinator as soon as it is elected.
  */
-import { GROUPS_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
+import { GROUPS_TOPIC, coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import type { ClusterView } from '@relevo/client-connection/cluster-view';
 
 export interface Coordinator {
@@ -19,7 +19,7 @@ export function findCoordinatorInMetadata(
 ): Coordinator | undefined {
   const topic = view.topic(stateTopic);
   if (topic === undefined || topic.partitionCount === 0) return undefined;
-  const partition = topic.partitions[groupPartition(key, topic.partitionCount)];
+  const partition = topic.partitions[coordinatorPartitionOfGroup(key, topic.partitionCount)];
   if (partition === undefined || partition.leader < 0) return undefined;
   const address = view.addressOf(partition.leader);
   return address === undefined ? undefined : { address, leaderEpoch: partition.leaderEpoch };

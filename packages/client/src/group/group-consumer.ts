@@ -1,7 +1,7 @@
 /**
  * A consumer that shares the partitions of its topics with the other consumers of its group.
  * `Membership` sends the heartbeats, `Assignments` applies rebalances and commits offsets, and
- * `PartitionSet` fetches the records.
+ * `ConsumedPartitionSet` fetches the records.
  *
  * Before it returns a record, the consumer checks that its group session cannot have expired. So
  * two members never read a partition at the same time (invariant G1).
@@ -12,24 +12,24 @@ import { invalidArgument } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { deferred, onAbort } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
-import { checkedEpoch, checkedOffset } from '../consumer/consumer-options.ts';
+import { checkLeaderEpochOption, checkedOffset } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps, PartitionOffset, RecordStream } from '../consumer/consumer.ts';
-import { PartitionSet } from '../consumer/partition-set.ts';
+import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
 import { Assignments } from './assignments.ts';
-import type { AssignedPartition, Ownership } from './ownership.ts';
-import { checkOffsets, groupSettings } from './group-options.ts';
+import type { AssignedPartition, PartitionOwnership } from './ownership.ts';
+import { checkOffsetsToCommit, groupSettings } from './group-options.ts';
 import type { GroupConsumerOptions, GroupSettings } from './group-options.ts';
-import { GroupStream } from './group-stream.ts';
+import { GroupConsumerStream } from './group-stream.ts';
 import { LastReturnedRecords } from './last-returned.ts';
 import { OffsetSnapshot } from './offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
-import { runSettings } from './run-options.ts';
+import { consumerRunSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
 import { HandlerRunner } from './handler-runner.ts';
-import type { BusyRecords } from './slow-records.ts';
+import type { RecordsBeingHandled } from './slow-records.ts';
 
 /** A consumer's member id and member epoch in its group. */
 export interface GroupMemberIdentity {
@@ -52,7 +52,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #deps: ConsumerDeps;
   readonly #settings: GroupSettings;
   readonly #signal: AbortSignal | undefined;
-  readonly #partitions: PartitionSet<Key, Value>;
+  readonly #partitions: ConsumedPartitionSet<Key, Value>;
   readonly #assignments: Assignments<Key, Value>;
   /** The records that each iterator has returned last. */
   readonly #lastReturned = new Set<LastReturnedRecords>();
@@ -77,7 +77,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#deps = deps;
     this.#settings = settings;
     this.#signal = options.signal;
-    this.#partitions = new PartitionSet(options, settings.reading, deps, {
+    this.#partitions = new ConsumedPartitionSet(options, settings.reading, deps, {
       mayRead: () => this.#assignments.membership.mayRead(),
       isOfPattern: (topic) => !settings.topics.includes(topic),
       onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
@@ -146,7 +146,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    */
   stream(): RecordStream<ConsumedRecord<Key, Value>> {
     const last = new LastReturnedRecords();
-    return new GroupStream(this.#records(last), () => {
+    return new GroupConsumerStream(this.#records(last), () => {
       // Called for its side effect: it marks the partitions as lost if the session has expired.
       this.#assignments.membership.mayRead();
       return !last.isLost;
@@ -159,7 +159,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    * attempts and there is no dead-letter topic.
    */
   run(options: RunOptions<Key, Value>): Promise<void> {
-    const settings = runSettings(options, this.#settings.reads);
+    const settings = consumerRunSettings(options, this.#settings.reads);
     if (this.#running !== undefined) {
       return Promise.reject(new RelevoError('INVALID_ARGUMENT', 'run was already called'));
     }
@@ -228,7 +228,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   seek(to: PartitionOffset): Promise<void> {
     try {
       checkedOffset(to.offset);
-      checkedEpoch(to.leaderEpoch);
+      checkLeaderEpochOption(to.leaderEpoch);
       const ownership = this.#requireOwnership(to);
       ownership.restart();
       this.#partitions.moveTo(ownership.reader, to.offset, to.leaderEpoch);
@@ -273,7 +273,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       await this.#assignments.commit();
       return;
     }
-    checkOffsets(offsets);
+    checkOffsetsToCommit(offsets);
     const own = offsets.map((each) => {
       const ownership = this.#assignments.findFor(each);
       if (ownership === undefined) throw notAssigned(each);
@@ -398,7 +398,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return [...this.#lastReturned].some(({ isBusy }) => isBusy);
   }
 
-  #recordsInProgress(): BusyRecords[] {
+  #recordsInProgress(): RecordsBeingHandled[] {
     return [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []);
   }
 
@@ -488,7 +488,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     else this.#runner?.resume();
   }
 
-  #requireOwnership(wanted: TopicPartition): Ownership {
+  #requireOwnership(wanted: TopicPartition): PartitionOwnership {
     const ownership = this.#assignments.find(wanted);
     if (ownership !== undefined) return ownership;
     throw notAssigned(wanted);

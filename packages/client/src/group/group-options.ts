@@ -14,10 +14,10 @@ import type { OptionNames } from '@relevo/client-connection/options';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import {
-  READING_OPTION_NAMES,
-  checkedEpoch,
+  COMMON_CONSUMER_OPTION_NAMES,
+  checkLeaderEpochOption,
   checkedOffset,
-  readingSettings,
+  commonConsumerSettings,
 } from '../consumer/consumer-options.ts';
 import type {
   ConsumerSettings,
@@ -124,7 +124,7 @@ const HOUR_MS = 3_600_000;
 const NAMES: OptionNames<GroupConsumerOptions<never, never>> = {
   group: true,
   topics: true,
-  ...READING_OPTION_NAMES,
+  ...COMMON_CONSUMER_OPTION_NAMES,
   autoCommit: true,
   autoCommitIntervalMs: true,
   instanceId: true,
@@ -179,7 +179,7 @@ export function groupSettings<Key, Value>(
     instanceId: instanceId === undefined ? undefined : checkedString('instanceId', instanceId),
     assignor: checkedChoice('assignor', assignor, ['uniform', 'range']),
     rebalanceTimeoutMs: checkedInteger('rebalanceTimeoutMs', rebalanceTimeoutMs, 1_000, HOUR_MS),
-    reading: readingSettings({ ...options, onOutOfRange, onTruncation }, reads),
+    reading: commonConsumerSettings({ ...options, onOutOfRange, onTruncation }, reads),
     reads,
   };
 }
@@ -203,7 +203,7 @@ function flagsOf(pattern: RegExp): string {
 }
 
 /** Validates the offsets that the application passes to `commit`. Throws INVALID_ARGUMENT. */
-export function checkOffsets(offsets: readonly GroupOffset[]): void {
+export function checkOffsetsToCommit(offsets: readonly GroupOffset[]): void {
   for (const each of checkedArray('offsets', offsets)) {
     if (typeof each === 'object' && each !== null && 'value' in each) {
       const message = `commit takes the next offset to read, not a record: { topic, partition, offset: record.offset + 1 }`;
@@ -213,7 +213,7 @@ export function checkOffsets(offsets: readonly GroupOffset[]): void {
     checkedString('topic', each.topic);
     checkedInteger('partition', each.partition, 0, 2 ** 31 - 1);
     checkedOffset(each.offset);
-    checkedEpoch(each.leaderEpoch);
+    checkLeaderEpochOption(each.leaderEpoch);
     if (each.metadata !== undefined && typeof each.metadata !== 'string') {
       throw invalidArgument('metadata', 'a string', each.metadata);
     }

@@ -12,7 +12,7 @@ import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { toRelevoError, isRetriable } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
-import type { PartitionSet } from '../consumer/partition-set.ts';
+import type { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 
 /** How long to wait for other members to commit their start offsets. Other kinds of clients may never do so. */
@@ -21,7 +21,7 @@ const OTHERS_WAIT_MS = 5_000;
 interface GroupStartDeps {
   readonly ports: ClientPorts;
   readonly link: CoordinatorLink;
-  readonly partitions: Pick<PartitionSet<unknown, unknown>, 'find' | 'checkNotEnded'>;
+  readonly partitions: Pick<ConsumedPartitionSet<unknown, unknown>, 'find' | 'checkNotEnded'>;
   /** Lists the partitions that, without a committed offset, may start at the log end, as with `from: 'latest'`. */
   readonly atEnd: () => readonly TopicPartition[];
 }

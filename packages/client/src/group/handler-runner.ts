@@ -4,7 +4,7 @@
  * Records wait in one queue ("lane") per partition or key. A failed record is retried after a
  * backoff, which blocks only its own lane. After the last attempt, it goes to the dead-letter
  * topic, or the consumer fails. Queued records keep waiting if their partition is paused. They are
- * dropped if it is revoked or lost, except for those that it needs to drain (see `Ownership`).
+ * dropped if it is revoked or lost, except for those that it needs to drain (see `PartitionOwnership`).
  */
 import type { Buffer } from 'node:buffer';
 import { Fifo } from '@relevo/base/fifo';
@@ -14,31 +14,31 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import {
-  DEAD_LETTER_CALL,
+  PENDING_DEAD_LETTER_LABEL,
   DeadLetterWriter,
   warnIfNoDeadLetterTopic,
 } from '../consumer/dead-letters.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
+import type { ConsumedPartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { StackDeduplicator } from '../handlers/error-stacks.ts';
-import type { HandlerTrouble } from '../handlers/handler-state.ts';
+import type { StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { errorKind, withHealthProblem } from '../health/failures.ts';
-import type { Ownership } from './ownership.ts';
-import { LaneScheduler } from './lane-scheduler.ts';
-import type { LaneWork } from './lane-scheduler.ts';
-import type { OpenRecords } from './progress.ts';
+import type { PartitionOwnership } from './ownership.ts';
+import { HandlerLaneScheduler } from './lane-scheduler.ts';
+import type { HandlerLaneWork } from './lane-scheduler.ts';
+import type { InProgressRecords } from './progress.ts';
 import { ReadAhead, recordMemoryBytes } from './read-ahead.ts';
-import type { RunSettings } from './run-options.ts';
-import type { BusyRecords, SlowRecords } from './slow-records.ts';
+import type { ConsumerRunSettings } from './run-options.ts';
+import type { RecordsBeingHandled, SlowRecordMonitor } from './slow-records.ts';
 
 export interface HandlerRunnerHost<Key, Value> {
   readonly group: string;
   readonly closed: Promise<void>;
-  readonly slowRecords: SlowRecords;
-  readonly partitions: PartitionSet<Key, Value>;
-  ownershipOf(reader: PartitionReader): Ownership;
+  readonly slowRecords: SlowRecordMonitor;
+  readonly partitions: ConsumedPartitionSet<Key, Value>;
+  ownershipOf(reader: PartitionReader): PartitionOwnership;
   /** Whether handlers may start. When this turns true again, the consumer must call `HandlerRunner.startHandlers`. */
   mayRead(): boolean;
   /** The consumer cannot go on. */
@@ -46,8 +46,8 @@ export interface HandlerRunnerHost<Key, Value> {
 }
 
 interface Task<Key, Value> {
-  readonly ownership: Ownership;
-  readonly open: OpenRecords;
+  readonly ownership: PartitionOwnership;
+  readonly open: InProgressRecords;
   readonly record: ConsumedRecord<Key, Value>;
   /** The raw key, value and headers, which are kept for the dead-letter topic. */
   readonly key: Buffer | null;
@@ -56,7 +56,7 @@ interface Task<Key, Value> {
 }
 
 interface Job<Key, Value> {
-  readonly work: LaneWork<Task<Key, Value>>;
+  readonly work: HandlerLaneWork<Task<Key, Value>>;
   /** How many times the handler has been called for these records. */
   attempts: number;
   /** Whether the handler has failed for these records before their partition began to drain. */
@@ -75,17 +75,17 @@ interface Failure<Key, Value> {
 const FAILURES_BEFORE_WARNING = 5;
 
 export class HandlerRunner<Key, Value> {
-  readonly #settings: RunSettings<Key, Value>;
-  readonly #handle: RunSettings<Key, Value>['handle'];
+  readonly #settings: ConsumerRunSettings<Key, Value>;
+  readonly #handle: ConsumerRunSettings<Key, Value>['handle'];
   readonly #deps: PartitionSetDeps;
   readonly #host: HandlerRunnerHost<Key, Value>;
   readonly #deadLetters: DeadLetterWriter;
   readonly #stacks = new StackDeduplicator();
-  readonly #lanes = new LaneScheduler<Task<Key, Value>>();
+  readonly #lanes = new HandlerLaneScheduler<Task<Key, Value>>();
   /** Handler calls that are ready to run, because their retry backoff has ended or their partition was resumed. */
   readonly #dueRetries = new Fifo<Job<Key, Value>>();
   /** The postponed handler calls of each paused partition. */
-  readonly #paused = new Map<Ownership, Job<Key, Value>[]>();
+  readonly #paused = new Map<PartitionOwnership, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
   readonly #readAhead: ReadAhead;
   readonly #failing = new Map<Job<Key, Value>, Failure<Key, Value>>();
@@ -97,7 +97,7 @@ export class HandlerRunner<Key, Value> {
   #isOver = false;
 
   constructor(
-    settings: RunSettings<Key, Value>,
+    settings: ConsumerRunSettings<Key, Value>,
     deps: PartitionSetDeps,
     host: HandlerRunnerHost<Key, Value>,
   ) {
@@ -112,7 +112,7 @@ export class HandlerRunner<Key, Value> {
     this.#deps = deps;
     this.#host = host;
     this.#deadLetters = new DeadLetterWriter(deps);
-    const ownerships = (): Ownership[] => this.#ownerships();
+    const ownerships = (): PartitionOwnership[] => this.#ownerships();
     this.#readAhead = new ReadAhead(settings, { ...ports, group: host.group, ownerships });
     if (settings.deadLetterTopic === undefined) return;
     host.partitions.buryInvalidRecords(settings.deadLetterTopic, host.group);
@@ -141,7 +141,7 @@ export class HandlerRunner<Key, Value> {
   }
 
   /** Lists the records that block their partitions or are being retried, for health reports. */
-  problemRecords(): HandlerTrouble[] {
+  problemRecords(): StuckHandlerRecord[] {
     const troubles = this.#readAhead.blockingRecords();
     for (const { task, sinceMs, ...failure } of this.#failing.values()) {
       if (!isWanted(task) || task.ownership.reader.isPaused) continue;
@@ -163,7 +163,7 @@ export class HandlerRunner<Key, Value> {
   }
 
   /** Returns the records of all running handlers, even those whose partition the consumer has lost. */
-  busy(): BusyRecords[] {
+  busy(): RecordsBeingHandled[] {
     return this.#slots.flatMap((tasks = []) => {
       const [first, last] = [tasks[0], tasks.at(-1)];
       if (first === undefined || last === undefined) return [];
@@ -174,7 +174,7 @@ export class HandlerRunner<Key, Value> {
   }
 
   /** How many records of the partition are queued for a handler, or waiting for a retry. */
-  waitingIn(ownership: Ownership): number {
+  waitingIn(ownership: PartitionOwnership): number {
     let count = ownership.progress.unfinishedCount;
     for (const tasks of this.#slots)
       if (tasks?.[0]?.ownership === ownership && !tasks[0].open.isDropped) count -= tasks.length;
@@ -403,7 +403,7 @@ export class HandlerRunner<Key, Value> {
       const letter = { ...each, key, value, headers, error: why, handling };
       const written = this.#deadLetters.write(letter, deadLetterTopic);
       this.#host.partitions.activity.track(
-        { ...DEAD_LETTER_CALL, topic, partition, offset: each.offset },
+        { ...PENDING_DEAD_LETTER_LABEL, topic, partition, offset: each.offset },
         written,
       );
       await written;
@@ -421,12 +421,12 @@ export class HandlerRunner<Key, Value> {
     for (const { ownership, open } of tasks) ownership.progress.markStuck(open);
   }
 
-  #release(ownership: Ownership): void {
+  #release(ownership: PartitionOwnership): void {
     if (this.#readAhead.resumeIfBelowLimit(ownership))
       this.#host.partitions.release([ownership.reader]);
   }
 
-  #ownerships(): Ownership[] {
+  #ownerships(): PartitionOwnership[] {
     if (this.#isOver) return [];
     return this.#host.partitions.readers.map((reader) => this.#host.ownershipOf(reader));
   }

@@ -11,12 +11,12 @@ interface Lane<Item> {
   readonly items: Fifo<Item>;
 }
 
-export interface LaneWork<Item> {
+export interface HandlerLaneWork<Item> {
   readonly lane: Lane<Item>;
   readonly items: readonly Item[];
 }
 
-export class LaneScheduler<Item> {
+export class HandlerLaneScheduler<Item> {
   /** The queues ("lanes") that have waiting or running items, by name. There is one per record key or partition. */
   readonly #lanes = new Map<string, Lane<Item>>();
   /** The lanes (per-key or per-partition queues) whose next items can be started now. */
@@ -42,7 +42,7 @@ export class LaneScheduler<Item> {
   }
 
   /** Takes up to `max` items from the next ready queue. An ordered queue then yields no more until `done` is called. */
-  next(max: number): LaneWork<Item> | undefined {
+  next(max: number): HandlerLaneWork<Item> | undefined {
     const lane = this.#urgent.shift() ?? this.#ready.shift();
     const first = lane?.items.shift();
     if (lane === undefined || first === undefined) return undefined;
@@ -58,7 +58,7 @@ export class LaneScheduler<Item> {
   }
 
   /** Lets an ordered lane yield its next items: after the other ready lanes, or before them if `isUrgent`. */
-  done({ lane }: LaneWork<Item>, isUrgent = false): void {
+  done({ lane }: HandlerLaneWork<Item>, isUrgent = false): void {
     if (lane.isOrdered) this.#free(lane, isUrgent ? this.#urgent : this.#ready);
   }
 

@@ -1,10 +1,10 @@
-import type { Ownership } from './ownership.ts';
-import type { OpenRecords } from './progress.ts';
-import type { BusyRecords } from './slow-records.ts';
+import type { PartitionOwnership } from './ownership.ts';
+import type { InProgressRecords } from './progress.ts';
+import type { RecordsBeingHandled } from './slow-records.ts';
 
 interface Returned {
-  readonly ownership: Ownership;
-  readonly open: OpenRecords;
+  readonly ownership: PartitionOwnership;
+  readonly open: InProgressRecords;
   lastOffset: number;
 }
 
@@ -17,7 +17,7 @@ export class LastReturnedRecords {
   #items: Returned[] = [];
   #isOver = false;
 
-  add(ownership: Ownership, offset: number): void {
+  add(ownership: PartitionOwnership, offset: number): void {
     ownership.enter();
     const item = { ownership, open: ownership.open(offset), lastOffset: offset };
     // `[item]` saves memory: a push to an empty array would make V8 allocate 17 slots.
@@ -38,7 +38,7 @@ export class LastReturnedRecords {
   }
 
   /** Returns the records that the for-await loop is processing, even if their partition has been lost. */
-  busy(): BusyRecords[] {
+  busy(): RecordsBeingHandled[] {
     if (this.#isOver) return [];
     return this.#items.map(({ open, ...item }) => ({ ...item, id: open, offset: open.offset }));
   }
@@ -48,7 +48,7 @@ export class LastReturnedRecords {
   }
 
   /** A partition that was lost before its last returned records were committed, if there is one. */
-  get uncommittable(): Ownership | undefined {
+  get uncommittable(): PartitionOwnership | undefined {
     const isLate = ({ ownership: { isLost, committed }, lastOffset }: Returned): boolean =>
       isLost && (committed?.offset ?? 0) <= lastOffset;
     return this.#items.find(isLate)?.ownership;

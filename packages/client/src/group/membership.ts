@@ -4,19 +4,19 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_RETRY, FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { MemberState } from '@relevo/client-core/group/member-state';
-import type { GroupPartition, MemberFacts } from '@relevo/client-core/group/member-state';
+import type { GroupPartition, GroupMemberFacts } from '@relevo/client-core/group/member-state';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
-import { deferred, isDoneBefore } from '@relevo/client-connection/waiting';
+import { deferred, isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { Wait } from '../health/activity.ts';
 import { CoordinatorLink } from './coordinator-link.ts';
 import type { LinkDeps } from './coordinator-link.ts';
 
-export interface Loss {
+export interface GroupMembershipLoss {
   readonly code: RelevoErrorCode;
   readonly reason: string;
 }
@@ -27,7 +27,7 @@ export interface MembershipEvents {
   /** Called when partitions are revoked. Other members get them once the returned promise resolves. */
   onGivenUp(partitions: readonly GroupPartition[], reason: string): Promise<void>;
   /** Called when the member has dropped out of the group, so other members may already own its partitions. */
-  onLost(loss: Loss): void;
+  onLost(loss: GroupMembershipLoss): void;
   /** Called when a heartbeat has confirmed the membership, so the consumer may return records (again). */
   onRenewed(): void;
   /** Returns the report for the next heartbeat, if one is due. See `HealthReporter.next`. */
@@ -86,7 +86,7 @@ export class Membership {
   #leaving: Deferred<void> | undefined;
   readonly #joined = deferred<void>();
 
-  constructor(facts: MemberFacts, deps: LinkDeps, events: MembershipEvents) {
+  constructor(facts: GroupMemberFacts, deps: LinkDeps, events: MembershipEvents) {
     this.#deps = deps;
     this.#events = events;
     this.#state = new MemberState(facts);
@@ -161,7 +161,7 @@ export class Membership {
         this.#leaving?.resolve(),
       );
       this.#sendLeaveHeartbeat();
-      await isDoneBefore(this.#deps.deadline?.passed, this.#leaving.promise);
+      await isDoneBeforeAbort(this.#deps.deadline?.passed, this.#leaving.promise);
       timer.cancel();
     }
     this.#link.close();
@@ -355,7 +355,7 @@ export class Membership {
     this.#heartbeatSoon();
   }
 
-  #lose(loss: Loss): void {
+  #lose(loss: GroupMembershipLoss): void {
     if (!this.#state.isMember) return;
     this.#round++;
     this.#state.lose();

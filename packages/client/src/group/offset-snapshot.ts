@@ -7,14 +7,14 @@ import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Assignments } from './assignments.ts';
-import type { Ownership } from './ownership.ts';
+import type { PartitionOwnership } from './ownership.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
-import type { OwnOffset } from './offsets.ts';
-import type { Reached } from './progress.ts';
+import type { GroupOffsetWithTopicId } from './offsets.ts';
+import type { ReachedReadPosition } from './progress.ts';
 
 interface Entry {
-  readonly ownership: Ownership;
-  readonly reached: Reached;
+  readonly ownership: PartitionOwnership;
+  readonly reached: ReachedReadPosition;
   readonly rewinds: number;
 }
 
@@ -44,7 +44,8 @@ export class OffsetSnapshot {
     group: string,
     source: Source,
     dropped?: string,
-    reachedIn: (ownership: Ownership) => Reached | undefined = (ownership) => ownership.reached(),
+    reachedIn: (ownership: PartitionOwnership) => ReachedReadPosition | undefined = (ownership) =>
+      ownership.reached(),
   ) {
     this.group = group;
     this.#source = source;
@@ -113,7 +114,7 @@ export class OffsetSnapshot {
 export function commitRequests(
   group: string,
   { memberId, epoch: memberEpoch }: Source['membership'],
-  offsets: readonly OwnOffset[],
+  offsets: readonly GroupOffsetWithTopicId[],
 ): CommitOffsetsRequest[] {
   const all = offsets.map((offset) => committedOffset(offset));
   const requests: CommitOffsetsRequest[] = [];

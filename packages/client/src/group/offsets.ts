@@ -31,7 +31,7 @@ export interface GroupOffset extends TopicPartition {
   readonly metadata?: string;
 }
 
-export interface OwnOffset extends GroupOffset {
+export interface GroupOffsetWithTopicId extends GroupOffset {
   /** The id of the topic that was read. By now, its name may belong to a re-created topic. */
   readonly topicId: string;
 }
@@ -62,7 +62,7 @@ export class GroupOffsets {
    * Rejects with FENCED_MEMBER_EPOCH or UNKNOWN_MEMBER_ID if the partitions may belong to others by now, and with
    * UNKNOWN_TOPIC_OR_PARTITION if a topic was deleted. The offsets of other topics are committed then.
    */
-  commit(offsets: readonly OwnOffset[]): Promise<void> {
+  commit(offsets: readonly GroupOffsetWithTopicId[]): Promise<void> {
     // Read the member epoch before queueing behind earlier commits. If a partition is revoked in
     // the meantime, the old epoch makes the coordinator reject this commit.
     const { round, epoch } = this.#membership;
@@ -106,7 +106,11 @@ export class GroupOffsets {
     });
   }
 
-  async #commit(offsets: readonly OwnOffset[], round: number, epoch: number): Promise<void> {
+  async #commit(
+    offsets: readonly GroupOffsetWithTopicId[],
+    round: number,
+    epoch: number,
+  ): Promise<void> {
     const what = `committing offsets of group "${this.#group}"`;
     await this.#retrying(what, round, async (leftMs) => {
       const { error, message, commit } = await this.#ask(offsets, epoch, leftMs);
@@ -128,7 +132,7 @@ export class GroupOffsets {
   }
 
   #ask(
-    offsets: readonly OwnOffset[],
+    offsets: readonly GroupOffsetWithTopicId[],
     memberEpoch: number,
     timeoutMs: number,
   ): Promise<MemberResponse> {

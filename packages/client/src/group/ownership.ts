@@ -12,8 +12,8 @@ import type { Deferred } from '@relevo/client-connection/waiting';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { OffsetRange } from './former-assignments.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
-import { Progress } from './progress.ts';
-import type { OpenRecords, Reached } from './progress.ts';
+import { PartitionProcessingProgress } from './progress.ts';
+import type { InProgressRecords, ReachedReadPosition } from './progress.ts';
 
 /** A partition of a consumer in a group. */
 export interface AssignedPartition extends TopicPartition {
@@ -23,7 +23,7 @@ export interface AssignedPartition extends TopicPartition {
   readonly reason: string;
 }
 
-export class Ownership implements AssignedPartition {
+export class PartitionOwnership implements AssignedPartition {
   readonly topicId: string;
   readonly topic: string;
   readonly partition: number;
@@ -32,7 +32,7 @@ export class Ownership implements AssignedPartition {
   readonly reason: string;
   readonly reader: PartitionReader;
   /** The partition's last committed offset, as far as this consumer knows. */
-  committed: Reached | undefined;
+  committed: ReachedReadPosition | undefined;
   /** The metadata of the committed offset at which reading began. */
   metadata: string | undefined;
   /** The last offset that the application has passed to `commit`. Automatic commits never go below it. */
@@ -45,7 +45,7 @@ export class Ownership implements AssignedPartition {
   rewinds = 0;
   /** Whether the application has received records since offsets were last collected for a commit or transaction. */
   hasNewRecords = false;
-  readonly progress: Progress = new Progress();
+  readonly progress: PartitionProcessingProgress = new PartitionProcessingProgress();
   #firstReturned = Infinity;
   /** The highest read position that the partition had reached before any seek or rewind. */
   #highestPosition = 0;
@@ -121,14 +121,14 @@ export class Ownership implements AssignedPartition {
   }
 
   /** Starts tracking the records from `offset` as in progress. Commits stay below them until they are finished. */
-  open(offset: number): OpenRecords {
+  open(offset: number): InProgressRecords {
     this.#firstReturned = Math.min(this.#firstReturned, offset);
     this.hasNewRecords = true;
     // Look up the leader epoch of `offset - 1`, which may be a transaction marker and not a record.
     return this.progress.open(offset, this.reader.epochBefore(offset) ?? -1);
   }
 
-  finish(records: OpenRecords): void {
+  finish(records: InProgressRecords): void {
     this.progress.finish(records);
   }
 
@@ -144,7 +144,7 @@ export class Ownership implements AssignedPartition {
   }
 
   /** Returns the offset that is safe to commit, or undefined if the partition has no read position yet. */
-  reached(): Reached | undefined {
+  reached(): ReachedReadPosition | undefined {
     const { position, positionEpoch = -1 } = this.reader;
     if (position === undefined) return undefined;
     const end = { offset: position, leaderEpoch: positionEpoch };

@@ -7,7 +7,7 @@ import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 
 /** The processing state of one consumed record, or of several consecutive ones. */
-export interface OpenRecords {
+export interface InProgressRecords {
   /** The offset of the record, or of the first one if this entry tracks several. */
   readonly offset: number;
   /** The leader epoch at `offset - 1`, or -1 if it is unknown. */
@@ -21,16 +21,16 @@ export interface OpenRecords {
   isDropped: boolean;
 }
 
-export interface Reached {
+export interface ReachedReadPosition {
   /** The next offset to read. */
   readonly offset: number;
   /** The leader epoch at `offset - 1`, or -1 if it is unknown. */
   readonly leaderEpoch: number;
 }
 
-export class Progress {
+export class PartitionProcessingProgress {
   /** The records passed to the application, in offset order, starting with the oldest unfinished one. */
-  readonly #unfinished = new Fifo<OpenRecords>();
+  readonly #unfinished = new Fifo<InProgressRecords>();
   /** The memory used by the records that were read but cannot be committed yet. */
   bytes = 0;
   stuckCount = 0;
@@ -38,7 +38,7 @@ export class Progress {
   #allFinished: Deferred<void> | undefined;
 
   /** The oldest unfinished records. Nothing after them can be committed yet. */
-  get first(): OpenRecords | undefined {
+  get first(): InProgressRecords | undefined {
     return this.#unfinished.peek();
   }
 
@@ -51,7 +51,7 @@ export class Progress {
     return this.#unfinished.size - this.unfinishedCount;
   }
 
-  open(offset: number, epochBefore: number): OpenRecords {
+  open(offset: number, epochBefore: number): InProgressRecords {
     const records = {
       offset,
       epochBefore,
@@ -73,13 +73,13 @@ export class Progress {
     this.bytes += bytes;
   }
 
-  markStuck(records: OpenRecords): void {
+  markStuck(records: InProgressRecords): void {
     if (records.isStuck || records.isDropped) return;
     records.isStuck = true;
     this.stuckCount++;
   }
 
-  finish(records: OpenRecords): void {
+  finish(records: InProgressRecords): void {
     if (records.isDropped) return;
     if (records.isStuck) this.stuckCount--;
     this.unfinishedCount--;
@@ -106,7 +106,7 @@ export class Progress {
   }
 
   /** Returns the offset to commit: that of the oldest unfinished record, or the read `position` if there is none. */
-  reached(position: Reached): Reached {
+  reached(position: ReachedReadPosition): ReachedReadPosition {
     const first = this.#unfinished.peek();
     if (first === undefined) return position;
     return { offset: first.offset, leaderEpoch: first.epochBefore };

@@ -8,14 +8,14 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { RecordView } from '@relevo/record/records';
-import type { HandlerTrouble } from '../handlers/handler-state.ts';
-import type { Ownership } from './ownership.ts';
-import type { OpenRecords } from './progress.ts';
-import type { RunSettings } from './run-options.ts';
+import type { StuckHandlerRecord } from '../handlers/handler-state.ts';
+import type { PartitionOwnership } from './ownership.ts';
+import type { InProgressRecords } from './progress.ts';
+import type { ConsumerRunSettings } from './run-options.ts';
 
 interface ReadAheadDeps extends Pick<Ports, 'clock' | 'logger'> {
   readonly group: string;
-  readonly ownerships: () => readonly Ownership[];
+  readonly ownerships: () => readonly PartitionOwnership[];
 }
 
 /** The minimum read-ahead of a partition, in records. A high concurrency raises it. */
@@ -31,11 +31,11 @@ export class ReadAhead {
   readonly #bytesMax: number;
   readonly #mayOvertake: boolean;
   /** For each hanging or failing record that has brought its partition to a halt: since when, in monotonic ms. */
-  readonly #holdingMs = new WeakMap<OpenRecords, number>();
+  readonly #holdingMs = new WeakMap<InProgressRecords, number>();
   /** Caches the bytes of records read ahead in all partitions; undefined if the sum must be recomputed. */
   #bytes: number | undefined;
 
-  constructor(settings: Omit<RunSettings<never, never>, 'handle'>, deps: ReadAheadDeps) {
+  constructor(settings: Omit<ConsumerRunSettings<never, never>, 'handle'>, deps: ReadAheadDeps) {
     const { concurrency, batchRecords } = settings;
     this.#deps = deps;
     this.#mayOvertake = settings.by !== 'partition';
@@ -51,19 +51,19 @@ export class ReadAhead {
   }
 
   /** How many more records to read ahead from this partition in one go. */
-  roomIn({ openCount }: Ownership): number {
+  roomIn({ openCount }: PartitionOwnership): number {
     return openCount < this.#window ? this.#window - openCount : this.#recordsMin;
   }
 
   /** Counts records that were read ahead, and pauses their partition if it has reached its read-ahead limit. */
-  taken(ownership: Ownership, bytes: number): void {
+  taken(ownership: PartitionOwnership, bytes: number): void {
     ownership.progress.addBytes(bytes);
     if (this.#bytes !== undefined) this.#bytes += bytes;
     if (ownership.openCount >= this.#limitOf(ownership)) ownership.reader.isHeld = true;
   }
 
   /** Resumes a partition that hit its read-ahead limit, once it is down to half of that. Returns true if resumed. */
-  resumeIfBelowLimit(ownership: Ownership): boolean {
+  resumeIfBelowLimit(ownership: PartitionOwnership): boolean {
     this.#bytes = undefined;
     const { reader } = ownership;
     if (!reader.isHeld) return false;
@@ -72,7 +72,7 @@ export class ReadAhead {
     return !reader.isHeld;
   }
 
-  blockingRecords(): HandlerTrouble[] {
+  blockingRecords(): StuckHandlerRecord[] {
     return this.#deps.ownerships().flatMap(({ topic, partition, reader, progress: { first } }) => {
       const sinceMs = first && this.#holdingMs.get(first);
       if (first === undefined || sinceMs === undefined) return [];
@@ -82,7 +82,7 @@ export class ReadAhead {
     });
   }
 
-  #limitOf({ progress: { stuckCount } }: Ownership): number {
+  #limitOf({ progress: { stuckCount } }: PartitionOwnership): number {
     // If a few records hang or fail, keep reading, so that records with other keys get processed.
     // If hundreds do, there is probably an outage, and further records would only waste their
     // retries.
@@ -91,7 +91,7 @@ export class ReadAhead {
     return wanted === this.#recordsMin || this.hasMemory ? wanted : this.#recordsMin;
   }
 
-  #warnOfBlockingRecord({ topic, partition, reader, progress }: Ownership): void {
+  #warnOfBlockingRecord({ topic, partition, reader, progress }: PartitionOwnership): void {
     const { first } = progress;
     if (!this.#mayOvertake || !reader.isHeld || first?.isStuck !== true) return;
     if (this.#holdingMs.has(first)) return;

@@ -45,7 +45,7 @@ export interface BatchRunOptions<Key, Value> extends GroupHandlingOptions {
 
 export type RunOptions<Key, Value> = RecordRunOptions<Key, Value> | BatchRunOptions<Key, Value>;
 
-export interface RunSettings<Key, Value> {
+export interface ConsumerRunSettings<Key, Value> {
   readonly concurrency: number;
   readonly by: Ordering;
   readonly timeoutMs: number | undefined;
@@ -76,7 +76,7 @@ const NAMES: OptionNames<RecordRunOptions<never, never> & BatchRunOptions<never,
 /** Validates the `retry` option and fills in defaults. Throws INVALID_ARGUMENT. */
 export function retrySettings(
   retry: RetryOptions,
-): Pick<RunSettings<never, never>, 'attempts' | 'backoff'> {
+): Pick<ConsumerRunSettings<never, never>, 'attempts' | 'backoff'> {
   checkHandlingOptions({ retry });
   const { attempts = 5, initialMs = 100, maxMs = 10_000 } = retry;
   return {
@@ -90,10 +90,10 @@ export function retrySettings(
 }
 
 /** Validates the options of `consumer.run` and fills in defaults. Throws INVALID_ARGUMENT. */
-export function runSettings<Key, Value>(
+export function consumerRunSettings<Key, Value>(
   options: RunOptions<Key, Value>,
   reads: (topic: string) => boolean,
-): RunSettings<Key, Value> {
+): ConsumerRunSettings<Key, Value> {
   checkOptionNames('run', options, NAMES);
   checkHandlingOptions(options);
   const { concurrency = 1, by = 'partition', retry = {}, deadLetterTopic } = options;
@@ -111,7 +111,7 @@ export function runSettings<Key, Value>(
 
 function handlingOf<Key, Value>(
   options: RunOptions<Key, Value>,
-): Pick<RunSettings<Key, Value>, 'handle' | 'batchRecords'> {
+): Pick<ConsumerRunSettings<Key, Value>, 'handle' | 'batchRecords'> {
   if ('batchHandler' in options) {
     if ('handler' in options) {
       throw new RelevoError('INVALID_ARGUMENT', 'use either handler or batchHandler');

@@ -4,12 +4,12 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
+import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { SLOW_CALL_MS } from '../health/pending-calls.ts';
-import type { Ownership } from './ownership.ts';
+import type { PartitionOwnership } from './ownership.ts';
 
 /** A record or batch that the application is processing, in a handler or a for-await loop. */
-export interface BusyRecords<Partition = Ownership> {
+export interface RecordsBeingHandled<Partition = PartitionOwnership> {
   /** Identifies this record or batch from one periodic check to the next. For a handler, it is the first record. */
   readonly id: object;
   readonly ownership: Partition;
@@ -19,7 +19,7 @@ export interface BusyRecords<Partition = Ownership> {
   readonly count?: number;
 }
 
-export class SlowRecords {
+export class SlowRecordMonitor {
   /** Whether handlers have a `timeoutMs`. If so, none is reported as hanging. */
   hasTimeout = false;
   /** What processes the records: a for-await loop, or a handler of `run`. */
@@ -36,7 +36,7 @@ export class SlowRecords {
   }
 
   /** Warns of records that have been in progress for at least `SLOW_CALL_MS`, and returns their ids. */
-  check(busy: readonly BusyRecords<TopicPartition>[]): ReadonlySet<object> {
+  check(busy: readonly RecordsBeingHandled<TopicPartition>[]): ReadonlySet<object> {
     const slow = busy.filter(({ id }) => this.#busyMs(id) >= SLOW_CALL_MS);
     for (const { id, ownership, offset, lastOffset } of slow) {
       if (this.hasTimeout || this.#logged.has(id)) continue;
@@ -54,7 +54,10 @@ export class SlowRecords {
   }
 
   /** Returns the state of the `busy` records, with the application's `other` troubles. */
-  stateOf(busy: readonly BusyRecords<TopicPartition>[], other: HandlerTrouble[]): HandlerState {
+  stateOf(
+    busy: readonly RecordsBeingHandled<TopicPartition>[],
+    other: StuckHandlerRecord[],
+  ): HandlerState {
     const { call } = this;
     let oldestMs: number | undefined;
     const hanging = busy.flatMap(({ id, ownership: { topic, partition }, offset }) => {
@@ -81,5 +84,9 @@ export class SlowRecords {
   }
 }
 
-export const busyRecordsText = ({ ownership: { name }, offset, lastOffset }: BusyRecords): string =>
+export const recordsBeingHandledText = ({
+  ownership: { name },
+  offset,
+  lastOffset,
+}: RecordsBeingHandled): string =>
   `${name} at ${lastOffset === offset ? `offset ${offset}` : `offsets ${offset} to ${lastOffset}`}`;

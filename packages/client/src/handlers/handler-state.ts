@@ -5,7 +5,7 @@ import type { RecordCount } from '../health/health.ts';
 export interface HandlerState {
   /** How many handlers and for-await loops are processing a record right now. */
   readonly running: number;
-  readonly troubles: readonly HandlerTrouble[];
+  readonly troubles: readonly StuckHandlerRecord[];
   /** How long the application has been at its oldest unfinished record, including retries. */
   readonly oldestMs?: number | undefined;
   readonly inProgress?: readonly RecordCount[];
@@ -14,7 +14,7 @@ export interface HandlerState {
 }
 
 /** A record on which the application makes no progress. */
-export interface HandlerTrouble extends TopicPartition {
+export interface StuckHandlerRecord extends TopicPartition {
   /** `holding` means that the partition cannot be read any further until this record is finished. */
   readonly kind: 'hanging' | 'failing' | 'holding';
   /** Default: `handler`. */

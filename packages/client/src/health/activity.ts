@@ -5,7 +5,7 @@
 import type { Clock, Ports, TimerHandle } from '@relevo/base/ports';
 import type { ClusterView } from '@relevo/client-connection/cluster-view';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
+import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
 import type { Activity, HealthProblem } from './health.ts';
 import {
   PendingCalls,
@@ -13,7 +13,7 @@ import {
   recordLocationText,
   withUnfinishedWork,
 } from './pending-calls.ts';
-import type { Call } from './pending-calls.ts';
+import type { PendingCallLabel } from './pending-calls.ts';
 
 /** Since when an operation has been stalled, in monotonic ms, and why. */
 export interface Wait {
@@ -29,7 +29,7 @@ interface Reading {
 const NO_HANDLERS: HandlerState = { running: 0, troubles: [] };
 const SAMPLE_MS = 1_000;
 
-export class ReadingActivity {
+export class ConsumerHealthActivity {
   readonly #ports: Pick<Ports, 'clock' | 'timers' | 'logger'>;
   readonly #reading: Reading;
   readonly #calls: PendingCalls;
@@ -61,7 +61,7 @@ export class ReadingActivity {
   }
 
   /** Counts a call as unfinished work until `result` settles. It is for rare calls, not for each record. */
-  track(at: Call, result: unknown): void {
+  track(at: PendingCallLabel, result: unknown): void {
     this.watch();
     this.#calls.track(at, result).catch(() => undefined);
   }
@@ -105,8 +105,12 @@ export class ReadingActivity {
     const { clock } = this.#ports;
     const problems =
       stall === undefined
-        ? waitProblems('transaction', block && { ...block, why: reader.whyBlocked }, clock)
-        : waitProblems('unavailable', stall, clock);
+        ? stalledOperationProblems(
+            'transaction',
+            block && { ...block, why: reader.whyBlocked },
+            clock,
+          )
+        : stalledOperationProblems('unavailable', stall, clock);
     return problems.map((each) => ({
       ...each,
       message: `${name}: ${each.message}`,
@@ -135,7 +139,7 @@ export class ReadingActivity {
   }
 }
 
-export const waitProblems = (
+export const stalledOperationProblems = (
   cause: HealthProblem['cause'],
   wait: Wait | undefined,
   clock: Clock,
@@ -150,7 +154,7 @@ export function withClusterWait(
   wait: Wait | undefined,
   clock: Clock,
 ): Activity {
-  const problems = waitProblems('unavailable', wait, clock);
+  const problems = stalledOperationProblems('unavailable', wait, clock);
   return withUnfinishedWork(activity, problems[0]?.forMs, problems);
 }
 
@@ -166,7 +170,7 @@ export const missingTopicProblems = (
       topic,
     }));
 
-export function handlerProblem(trouble: HandlerTrouble): HealthProblem {
+export function handlerProblem(trouble: StuckHandlerRecord): HealthProblem {
   const { kind, call = 'handler', failures, error, ...at } = trouble;
   const what = {
     hanging: `the ${call} has not finished it`,

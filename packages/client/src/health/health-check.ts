@@ -5,10 +5,10 @@
  * hanging handler is excused during a cluster outage, because it may just be waiting for a send.
  */
 import type { Clock } from '@relevo/base/ports';
-import { mainCauseFirst } from '@relevo/base/stall-causes';
+import { compareStallCauses } from '@relevo/base/stall-causes';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import { checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
-import type { OpenReaders } from '../open-readers.ts';
+import type { OpenConsumersAndWorkers } from '../open-readers.ts';
 import type { Producers } from '../producer/producers.ts';
 import type { Shutdown } from '../shutdown.ts';
 import type { Activity, Health, HealthOptions, HealthProblem, PartHealth } from './health.ts';
@@ -16,7 +16,7 @@ import type { Activity, Health, HealthOptions, HealthProblem, PartHealth } from 
 interface HealthDeps {
   readonly clock: Clock;
   readonly metadata: Metadata;
-  readonly readers: OpenReaders;
+  readonly readers: OpenConsumersAndWorkers;
   readonly producers: Producers;
   readonly shutdown: Shutdown;
 }
@@ -95,7 +95,7 @@ export function partHealthOf(name: string, activity: Activity): PartHealth {
   const problems = activity.problems
     .filter(({ forMs = Infinity }) => forMs >= LASTING_MS)
     .map((each) => (each.forMs === undefined ? each : { ...each, forMs: Math.round(each.forMs) }))
-    .toSorted(mainCauseFirst);
+    .toSorted(compareStallCauses);
   return {
     name,
     state: problems.length > 0 && state !== 'failed' ? 'stalled' : state,

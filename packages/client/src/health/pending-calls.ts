@@ -6,7 +6,7 @@ import type { Activity, HealthProblem } from './health.ts';
 type Place = Pick<HealthProblem, 'topic' | 'partition' | 'offset'>;
 
 /** What was called, such as `onAssigned`, and for which record if there is one. */
-export interface Call extends Place {
+export interface PendingCallLabel extends Place {
   readonly call: string;
   /** What to report if the call is slow. Default: `hanging`, which blames the application's code. */
   readonly cause?: HealthProblem['cause'];
@@ -15,18 +15,25 @@ export interface Call extends Place {
 /** A call that takes this long is reported as hanging. It is half the default of `group.stall.ms`. */
 export const SLOW_CALL_MS = 30_000;
 
-export const SCHEMA_LOOKUP_CALL: Call = { call: 'the lookup of a schema', cause: 'unavailable' };
+export const SCHEMA_LOOKUP_CALL: PendingCallLabel = {
+  call: 'the lookup of a schema',
+  cause: 'unavailable',
+};
 
 export class PendingCalls {
   readonly #clock: Clock;
-  readonly #pending = new Set<{ readonly at: Call; readonly sinceMs: number; isTaken: boolean }>();
+  readonly #pending = new Set<{
+    readonly at: PendingCallLabel;
+    readonly sinceMs: number;
+    isTaken: boolean;
+  }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /** Counts the call as pending until `result` settles. */
-  async track<Result>(at: Call, result: Result): Promise<Awaited<Result>> {
+  async track<Result>(at: PendingCallLabel, result: Result): Promise<Awaited<Result>> {
     const entry = { at, sinceMs: this.#clock.monotonicMs(), isTaken: false };
     this.#pending.add(entry);
     try {
@@ -41,7 +48,7 @@ export class PendingCalls {
   }
 
   /** Returns each slow call once, for a warning. */
-  takeSlow(): Call[] {
+  takeSlow(): PendingCallLabel[] {
     const limitMs = this.#clock.monotonicMs() - SLOW_CALL_MS;
     const slow = [...this.#pending].filter(
       ({ sinceMs, isTaken }) => !isTaken && sinceMs <= limitMs,
@@ -77,7 +84,7 @@ export function withUnfinishedWork(
   };
 }
 
-export function slowCallProblem(at: Call, forMs: number): HealthProblem {
+export function slowCallProblem(at: PendingCallLabel, forMs: number): HealthProblem {
   const message = `${recordLocationText(at)}${at.call} has not returned`;
   return { cause: 'hanging', message, forMs, ...at };
 }

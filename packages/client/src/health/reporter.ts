@@ -3,7 +3,11 @@
  * that is well sends none, so its heartbeats can still share a request with those of others.
  */
 import type { Clock } from '@relevo/base/ports';
-import { boundedReport, isStallCause, problemText } from '@relevo/domain/reader-report';
+import {
+  boundedHealthReport,
+  isStallCause,
+  consumerProblemText,
+} from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
 import { partHealthOf } from './health-check.ts';
 import type { Activity, HealthProblem } from './health.ts';
@@ -21,7 +25,7 @@ const ALL_WELL: ReaderReport = {
   pausedPartitions: [],
 };
 
-export interface ReportSource {
+export interface HealthReportSource {
   activity(): Activity;
   /** Returns the names of the partitions that the application has paused. */
   paused?(): readonly string[];
@@ -29,14 +33,14 @@ export interface ReportSource {
 
 export class HealthReporter {
   readonly #clock: Clock;
-  readonly #source: ReportSource;
+  readonly #source: HealthReportSource;
   #lookedMs: number;
   /** What the last report said, apart from its times, and since when. Undefined before the first. */
   #lastReport:
     | { readonly gist: string; readonly sinceMs: number; readonly sentMs: number }
     | undefined;
 
-  constructor(clock: Clock, source: ReportSource) {
+  constructor(clock: Clock, source: HealthReportSource) {
     this.#clock = clock;
     this.#source = source;
     this.#lookedMs = clock.monotonicMs();
@@ -69,7 +73,7 @@ export class HealthReporter {
     const activity = this.#source.activity();
     const { oldestUnfinishedMs = 0, problems } = partHealthOf('', activity);
     const isPaused = activity.state === 'paused';
-    return boundedReport({
+    return boundedHealthReport({
       oldestUnfinishedMs: oldestUnfinishedMs < UNFINISHED_MS_MIN ? 0 : oldestUnfinishedMs,
       problems: problems.map(({ cause, forMs = 0, call, topic, partition, offset }) => ({
         cause,
@@ -89,12 +93,16 @@ export class HealthReporter {
 const gistOf = (report: ReaderReport | undefined): string =>
   report === undefined
     ? ''
-    : JSON.stringify([report.isPaused, report.pausedPartitions, report.problems.map(problemText)]);
+    : JSON.stringify([
+        report.isPaused,
+        report.pausedPartitions,
+        report.problems.map(consumerProblemText),
+      ]);
 
 /** Converts what a queue's leader reports into a problem of its worker. A cause of a later version counts as `holding`. */
-export function leaderProblem(problem: ReaderProblem): HealthProblem {
+export function queueLeaderHealthProblem(problem: ReaderProblem): HealthProblem {
   const { cause, forMs, topic = '', partition = 0, offset = 0 } = problem;
-  const message = `${problemText(problem)}; "relevo queue describe" names its key`;
+  const message = `${consumerProblemText(problem)}; "relevo queue describe" names its key`;
   return {
     cause: isStallCause(cause) ? cause : 'holding',
     message,

@@ -3,12 +3,12 @@ import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Activity } from './health.ts';
 
 /** Takes a reader off the list. With an error, it stays listed as failed until another of its name opens. */
-export type UnregisterActivity = (error?: RelevoError) => void;
-type Report = (name: string, activity: () => Activity) => UnregisterActivity;
+export type UnregisterHealthActivity = (error?: RelevoError) => void;
+type Report = (name: string, activity: () => Activity) => UnregisterHealthActivity;
 
 const REPORT = Symbol.for('relevo.reportActivity');
 
-export function setActivityRegistrar(client: object, value: Report): void {
+export function setHealthActivityRegistrar(client: object, value: Report): void {
   Object.defineProperty(client, REPORT, { value });
 }
 
@@ -17,7 +17,7 @@ export function registerActivity(
   client: object,
   name: string,
   activity: () => Activity,
-): UnregisterActivity {
+): UnregisterHealthActivity {
   const report: Report = Reflect.get(client, REPORT);
   return report(name, activity);
 }

@@ -6,7 +6,7 @@ type MemberFactory = (options: TransactionalMemberOptions) => TransactionalMembe
 
 const FACTORY = Symbol.for('relevo.transactionalMember');
 
-export function setMemberFactory(client: object, value: MemberFactory): void {
+export function setTransactionalMemberFactory(client: object, value: MemberFactory): void {
   Object.defineProperty(client, FACTORY, { value });
 }
 

@@ -14,7 +14,7 @@ interface Room {
   bytes: number;
 }
 
-export class OutputBuffer {
+export class ProcessorOutputBuffer {
   /** The error for each input offset whose output a broker rejected. On the retry, that input is dead-lettered. */
   readonly rejectedOutputs: Map<number, RelevoError> = new Map();
   readonly #partition: { readonly rewinds: number };

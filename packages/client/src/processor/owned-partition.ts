@@ -1,9 +1,9 @@
 /** A partition assigned to a `TransactionalMember`. Its fetched records are read synchronously, one by one. */
 import type { RecordView } from '@relevo/record/records';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { PartitionSet } from '../consumer/partition-set.ts';
-import type { Ownership } from '../group/ownership.ts';
-import type { OwnOffset } from '../group/offsets.ts';
+import type { ConsumedPartitionSet } from '../consumer/partition-set.ts';
+import type { PartitionOwnership } from '../group/ownership.ts';
+import type { GroupOffsetWithTopicId } from '../group/offsets.ts';
 
 export interface OwnedPartition extends TopicPartition {
   /** False while the partition is being revoked, and once it is lost. */
@@ -27,7 +27,7 @@ export interface OwnedPartition extends TopicPartition {
 }
 
 export interface CommittableOffset {
-  readonly offset: OwnOffset;
+  readonly offset: GroupOffsetWithTopicId;
   /** Whether the offset may still be committed. It may not once the partition has been lost or rewound. */
   isValid(): boolean;
 }
@@ -35,10 +35,10 @@ export interface CommittableOffset {
 export class ProcessorPartition implements OwnedPartition {
   readonly topic: string;
   readonly partition: number;
-  readonly #ownership: Ownership;
-  readonly #partitions: PartitionSet<unknown, unknown>;
+  readonly #ownership: PartitionOwnership;
+  readonly #partitions: ConsumedPartitionSet<unknown, unknown>;
 
-  constructor(ownership: Ownership, partitions: PartitionSet<unknown, unknown>) {
+  constructor(ownership: PartitionOwnership, partitions: ConsumedPartitionSet<unknown, unknown>) {
     this.topic = ownership.topic;
     this.partition = ownership.partition;
     this.#ownership = ownership;

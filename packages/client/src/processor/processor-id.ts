@@ -15,5 +15,5 @@ export const processorTransactionalId = (
 ): string => `${prefix}processor:${memberId}@${group}`;
 
 /** Returns `app.processor:` for the transactional id `app.processor:MEMBER@GROUP`; undefined for other formats. */
-export const stableIdPrefixOf = (id: string): string | undefined =>
+export const transactionalIdPrefixOf = (id: string): string | undefined =>
   /^.*?processor:(?=[^@]+@)/s.exec(id)?.[0];

@@ -11,7 +11,7 @@ import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { groupSettings } from '../group/group-options.ts';
 import type { GroupConsumerOptions } from '../group/group-options.ts';
-import { GROUP_HANDLING_OPTION_NAMES, runSettings } from '../group/run-options.ts';
+import { GROUP_HANDLING_OPTION_NAMES, consumerRunSettings } from '../group/run-options.ts';
 import type { GroupHandlingOptions } from '../group/run-options.ts';
 import { checkHandlingOptions } from '../handlers/handling-options.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
@@ -31,7 +31,7 @@ export interface ProcessorContext<Key, Value> extends HandlerContext {
 }
 
 /** The options that a processor passes on to its consumer. */
-export type InputOptions = Pick<
+export type ProcessorInputOptions = Pick<
   GroupConsumerOptions<never, never>,
   | 'group'
   | 'topics'
@@ -73,7 +73,9 @@ export interface ProcessorOptions<Key, Value, OutKey, OutValue>
 
 /** A processor's options. `key`, `value` and `serializers` decode its input. `from` is `earliest` by default. */
 export interface ProcessorSetup<Key, Value, OutKey, OutValue>
-  extends InputOptions, Pick<GroupConsumerOptions<Key, Value>, 'key' | 'value' | 'serializers'> {
+  extends
+    ProcessorInputOptions,
+    Pick<GroupConsumerOptions<Key, Value>, 'key' | 'value' | 'serializers'> {
   /** How to write the outputs, as for a producer. */
   readonly output?: Pick<
     ProducerOptions<OutKey, OutValue>,
@@ -100,7 +102,7 @@ export interface ProcessorSetup<Key, Value, OutKey, OutValue>
 }
 
 export interface ProcessorSettings {
-  readonly input: InputOptions;
+  readonly input: ProcessorInputOptions;
   readonly owner: ProcessorIdOwner;
   /** The options that the processor passes to its consumer's `run`. */
   readonly run: GroupHandlingOptions;
@@ -115,7 +117,7 @@ export interface ProcessorSettings {
 }
 
 const MIB = 1024 * 1024;
-const INPUT_NAMES: OptionNames<InputOptions> = {
+const INPUT_NAMES: OptionNames<ProcessorInputOptions> = {
   group: true,
   topics: true,
   from: true,
@@ -148,12 +150,12 @@ const NAMES: OptionNames<ProcessorOptions<never, never, never, never>> = {
 };
 
 /** The options of `relevo.processor`. In the legacy call style, they include the options of `run`. */
-export type GivenOptions = ProcessorSetup<unknown, unknown, unknown, unknown> &
+export type GivenProcessorOptions = ProcessorSetup<unknown, unknown, unknown, unknown> &
   Partial<ProcessorRunOptions<ProcessorHandler>>;
 
 /** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
-export function withRunOptions(
-  given: GivenOptions,
+export function withProcessorRunOptions(
+  given: GivenProcessorOptions,
   run: object = {},
 ): ProcessorOptions<unknown, unknown, unknown, unknown> {
   checkOptionNames("processor's run", run, { handler: true, ...GROUP_HANDLING_OPTION_NAMES });
@@ -163,7 +165,7 @@ export function withRunOptions(
 }
 
 /** Validates a processor's options and fills in defaults. Throws INVALID_ARGUMENT. */
-export function processorSettings(options: GivenOptions): ProcessorSettings {
+export function processorSettings(options: GivenProcessorOptions): ProcessorSettings {
   checkOptionNames('processor', options, NAMES);
   const { group, topics, from = 'earliest', handler, output = {}, deadLetterTopic } = options;
   const { concurrency = 64, by = 'partition', retry = {}, transactionTimeoutMs = 5_000 } = options;
@@ -198,7 +200,7 @@ export function processorSettings(options: GivenOptions): ProcessorSettings {
     run,
     timeoutMs,
     owner: { prefix, group },
-    attempts: runSettings({ ...run, handler: () => undefined }, reads).attempts,
+    attempts: consumerRunSettings({ ...run, handler: () => undefined }, reads).attempts,
     deadLetterTopic,
     maxRecordBytes: checkedInteger(
       'output.maxRecordBytes',

@@ -19,7 +19,7 @@ import type { Admin } from '../admin.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { warnIfNoDeadLetterTopic } from '../consumer/dead-letters.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
-import type { AssignedPartition, Ownership } from '../group/ownership.ts';
+import type { AssignedPartition, PartitionOwnership } from '../group/ownership.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { OffsetSnapshot } from '../group/offset-snapshot.ts';
@@ -37,10 +37,14 @@ import {
 import { TimeSlicer } from '../time-slicer.ts';
 import { BackgroundCommits } from './background-commits.ts';
 import { abortOrphanedTransactions } from './orphans.ts';
-import { OutputBuffer } from './outbox.ts';
+import { ProcessorOutputBuffer } from './outbox.ts';
 import { processorTransactionalId } from './processor-id.ts';
-import { processorSettings, withRunOptions } from './processor-options.ts';
-import type { GivenOptions, ProcessorRunOptions, ProcessorSettings } from './processor-options.ts';
+import { processorSettings, withProcessorRunOptions } from './processor-options.ts';
+import type {
+  GivenProcessorOptions,
+  ProcessorRunOptions,
+  ProcessorSettings,
+} from './processor-options.ts';
 import { HandlerTransform } from './transform.ts';
 import type { TransformOutputs, RawRecord, Transform } from './transform.ts';
 
@@ -69,12 +73,12 @@ const ROUNDS_PER_TRANSACTION_MAX = 2;
 
 export class Processor<Handler = never> {
   readonly group: string;
-  readonly #options: GivenOptions;
+  readonly #options: GivenProcessorOptions;
   /** The validated options. `run` replaces them with a version that includes its own options. */
   #settings: ProcessorSettings;
   readonly #deps: ProcessorDeps;
   readonly #consumer: GroupConsumer;
-  readonly #outputBuffers = new WeakMap<Ownership, OutputBuffer>();
+  readonly #outputBuffers = new WeakMap<PartitionOwnership, ProcessorOutputBuffer>();
   /** Makes handlers yield to the event loop, so that the open transaction does not time out. */
   readonly #timeSlicer: TimeSlicer;
   readonly #commits: BackgroundCommits;
@@ -89,7 +93,7 @@ export class Processor<Handler = never> {
   #isOver = false;
 
   /** Created by `Relevo.processor`. */
-  constructor(options: GivenOptions, deps: ProcessorDeps) {
+  constructor(options: GivenProcessorOptions, deps: ProcessorDeps) {
     const settings = processorSettings(options);
     // Validate the serializer options now, so that a mistake throws here and not later in `run`.
     deserializersOf(options);
@@ -148,7 +152,7 @@ export class Processor<Handler = never> {
   async run(options?: ProcessorRunOptions<Handler>): Promise<void> {
     if (this.#running !== undefined)
       throw new RelevoError('INVALID_ARGUMENT', 'run was already called');
-    const all = withRunOptions(this.#options, options);
+    const all = withProcessorRunOptions(this.#options, options);
     this.#settings = processorSettings(all);
     const { timers } = this.#deps.ports;
     const limit = { timeoutMs: all.timeoutMs, timers, closed: this.#consumer.closed };
@@ -279,8 +283,8 @@ export class Processor<Handler = never> {
     if (this.#isFull()) this.#round.due.resolve();
   }
 
-  #outputBufferOf(ownership: Ownership): OutputBuffer {
-    const outbox = this.#outputBuffers.get(ownership) ?? new OutputBuffer(ownership);
+  #outputBufferOf(ownership: PartitionOwnership): ProcessorOutputBuffer {
+    const outbox = this.#outputBuffers.get(ownership) ?? new ProcessorOutputBuffer(ownership);
     this.#outputBuffers.set(ownership, outbox);
     return outbox;
   }
@@ -352,7 +356,7 @@ export class Processor<Handler = never> {
 
   #add(
     open: OpenTransaction,
-    ownership: Ownership,
+    ownership: PartitionOwnership,
     { offset, records, isDeadLetter }: TransformOutputs,
   ): void {
     const reject = (cause: RelevoError, isCause: boolean): void => {

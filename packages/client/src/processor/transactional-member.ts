@@ -13,7 +13,7 @@ import { isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Admin } from '../admin.ts';
 import type { Gap } from '../consumer/consumer-options.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
-import { PartitionSet } from '../consumer/partition-set.ts';
+import { ConsumedPartitionSet } from '../consumer/partition-set.ts';
 import { Assignments } from '../group/assignments.ts';
 import { groupSettings } from '../group/group-options.ts';
 import { fetchGroupOffsets } from '../group/group-start.ts';
@@ -80,7 +80,7 @@ export class TransactionalMember {
   readonly registry: SchemaRegistryClient;
   readonly #options: TransactionalMemberOptions;
   readonly #deps: MemberDeps;
-  readonly #partitions: PartitionSet<unknown, unknown>;
+  readonly #partitions: ConsumedPartitionSet<unknown, unknown>;
   readonly #assignments: Assignments<unknown, unknown>;
   readonly #transactor: Transactor;
   readonly #commits: BackgroundCommits;
@@ -113,16 +113,21 @@ export class TransactionalMember {
       if (reader?.position === gap.from) reader.moveTo(gap.to);
       options.onGap?.(gap);
     };
-    this.#partitions = new PartitionSet({ onGap }, { ...settings.reading, ...BUFFERS }, deps, {
-      onData,
-      handlers: () => {
-        const { state, problems = [] } = options.activity?.() ?? {};
-        return { running: Number(state === 'working' || problems.length > 0), troubles: [] };
+    this.#partitions = new ConsumedPartitionSet(
+      { onGap },
+      { ...settings.reading, ...BUFFERS },
+      deps,
+      {
+        onData,
+        handlers: () => {
+          const { state, problems = [] } = options.activity?.() ?? {};
+          return { running: Number(state === 'working' || problems.length > 0), troubles: [] };
+        },
+        onFailed,
+        onNoStart: (_, error) => onFailed(error),
+        onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
       },
-      onFailed,
-      onNoStart: (_, error) => onFailed(error),
-      onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
-    });
+    );
     const onAssigned = (): void => {
       abortOrphanedTransactions(deps.admin, owner).catch((error: unknown) => {
         this.logger.debug('could not abort transactions of former members', {

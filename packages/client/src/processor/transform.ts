@@ -14,16 +14,16 @@ import { CoarseClock } from '../producer/coarse-clock.ts';
 import { RecordPreparer, checkedRecordSize } from '../producer/prepared-record.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
-import { isReadonlyArray, prepareAll } from '../producer/send-all.ts';
+import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
 import { appliedTransformsOf } from '../schemas/forwarding.ts';
-import type { Readings } from '../schemas/forwarding.ts';
-import type { Fields, Topic } from '../schemas/topic.ts';
+import type { SchemaTransformReadings } from '../schemas/forwarding.ts';
+import type { SchemaEncodedFields, Topic } from '../schemas/topic.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
 
 export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
   /** Decodes this record with its topic's schemas. It is set only if the topic was given with `defineTopic`. */
-  readonly decode?: (() => Fields) & { readonly topic?: Topic };
+  readonly decode?: (() => SchemaEncodedFields) & { readonly topic?: Topic };
 }
 
 /** The output records, or the dead letter, that one input record has produced. */
@@ -105,7 +105,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
         );
       }
       if (!isReadonlyArray(output)) records.push(prepare(output));
-      else for (const each of prepareAll(output, prepare)) records.push(each);
+      else for (const each of prepareAllRecords(output, prepare)) records.push(each);
     };
     try {
       await this.#handler(record, { send, signal, attempt });
@@ -140,7 +140,10 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
   }
 
   /** Copies the bytes, because the handler may reuse its buffers before the commit. */
-  #prepare(output: ProducerRecord<OutKey, OutValue>, read: Readings | undefined): PreparedRecord {
+  #prepare(
+    output: ProducerRecord<OutKey, OutValue>,
+    read: SchemaTransformReadings | undefined,
+  ): PreparedRecord {
     const record = this.#outputs.prepare(output, read);
     const topic = this.#deps.metadata.view.topic(record.topic);
     return {

@@ -4,27 +4,31 @@
  *
  * States of a record: *waiting* (its topic is being looked up, or its partition has no room in the buffer),
  * *buffered* (in a batch), *settled* (its promise is settled, or its batch was reported to onDelivery). Its deadline
- * counts from the call, through all states. `WaitingRecords` keeps the order, and `BufferSpace` decides who has room.
+ * counts from the call, through all states. `WaitingRecords` keeps the order, and `ProducerBufferSpace` decides who has room.
  */
 import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { PartitionView, TopicView, ViewChange } from '@relevo/client-connection/cluster-view';
+import type {
+  PartitionView,
+  TopicView,
+  ClusterViewChange,
+} from '@relevo/client-connection/cluster-view';
 import type { Connections } from '@relevo/client-connection/connections';
 import { RelevoError, closedError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import { withTimeoutAndSignal, deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { CloseDeadline } from '../close-deadline.ts';
-import type { Figures } from '../figures.ts';
+import type { ClientMetricCounters } from '../figures.ts';
 import type { HealthProblem } from '../health/health.ts';
 import { schemaRegistryOf } from '../schemas/registry.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { BufferPool } from './buffer-pool.ts';
-import { BufferSpace } from './buffer-space.ts';
-import type { BufferUsage } from './buffer-space.ts';
+import { ProducerBufferSpace } from './buffer-space.ts';
+import type { ProducerBufferUsage } from './buffer-space.ts';
 import { CoarseClock } from './coarse-clock.ts';
 import { RecordIdWriter } from './record-id-writer.ts';
 import { ProducerIdManager } from './identity.ts';
@@ -41,18 +45,18 @@ import { checkedRecordSize, estimateRecordSize, withCopiedBytes } from './prepar
 import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
-import type { Share } from './share.ts';
+import type { ProducerBufferShare } from './share.ts';
 import { StallLogger } from './stall-logger.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
 import { WaitingRecords } from './waiting-records.ts';
-import type { WaitReason, RecordFilter, WaitingRecord } from './waiting-records.ts';
+import type { RecordWaitReason, RecordFilter, WaitingRecord } from './waiting-records.ts';
 
 export interface AccumulatorDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly connections: Connections;
   readonly deadline?: CloseDeadline;
-  readonly figures: Figures;
+  readonly figures: ClientMetricCounters;
   readonly tracing?: Tracing | undefined;
   readonly producers?: AccumulatorEvents;
 }
@@ -73,11 +77,11 @@ export interface AccumulatorOptions {
 }
 
 /** Something that records of a topic wait for. `forMs` counts from their latest progress. */
-export type WriterWait = HealthProblem & { readonly topic: string; readonly forMs: number };
+export type ProducerTopicWait = HealthProblem & { readonly topic: string; readonly forMs: number };
 
 interface TopicState {
   view: TopicView;
-  readonly usage: BufferUsage['topic'];
+  readonly usage: ProducerBufferUsage['topic'];
   readonly sticky: StickyPartitioner;
   readonly writers: (PartitionWriter | undefined)[];
 }
@@ -102,7 +106,7 @@ export class Accumulator {
   /** The partitions that have unsettled records with ids. */
   readonly #idWriters = new Map<PartitionWriter, RecordIdWriter>();
   readonly #stalls: StallLogger;
-  readonly #space: BufferSpace;
+  readonly #space: ProducerBufferSpace;
   #isInArray = false;
   #flushing = 0;
   #expiry: { readonly timer: TimerHandle; readonly atMs: number } | undefined;
@@ -122,7 +126,7 @@ export class Accumulator {
     this.#linger = new Linger(ports, this.#settings.lingerMs, this.#settings.isLingerAdaptive);
     const needsId = settings.idempotent && transactional === undefined;
     this.#identity = needsId ? this.#newIdentity() : undefined;
-    this.#space = new BufferSpace(settings.bufferBytes);
+    this.#space = new ProducerBufferSpace(settings.bufferBytes);
     this.#waiting = this.#newWaitingRecords();
     this.#context = this.#newContext(transactional);
   }
@@ -136,9 +140,9 @@ export class Accumulator {
   }
 
   /** For health checks: how long the pending records of each partition or topic have been waiting, and why. */
-  waits(): WriterWait[] {
+  waits(): ProducerTopicWait[] {
     const nowMs = this.#ports.clock.monotonicMs();
-    const waits: WriterWait[] = [];
+    const waits: ProducerTopicWait[] = [];
     const cause = 'unavailable';
     for (const { topic, partition, name, waitingSinceMs, delayReason: whyLate } of this.#active) {
       const message = `${name}: ${whyLate}`;
@@ -184,7 +188,7 @@ export class Accumulator {
   }
 
   /** Sends all records now, and waits for their outcomes. `share` limits the wait to one producer's records. */
-  async flush(signal?: AbortSignal, share?: Share): Promise<void> {
+  async flush(signal?: AbortSignal, share?: ProducerBufferShare): Promise<void> {
     if (this.#closed || share?.isClosed === true) return;
     const all = this.#untilSettled(share);
     share?.flushes.add(all);
@@ -237,7 +241,7 @@ export class Accumulator {
   }
 
   /** Closes one of the producers that share this accumulator. Its records fail if still pending after `timeoutMs`. */
-  async closeShare(share: Share, timeoutMs: number): Promise<void> {
+  async closeShare(share: ProducerBufferShare, timeoutMs: number): Promise<void> {
     const isFlushed = timeoutMs > 0 && (await this.#isFlushedWithin(timeoutMs, share));
     share.close();
     if (isFlushed) return;
@@ -246,7 +250,7 @@ export class Accumulator {
     for (const writer of [...this.#active]) writer.withdraw(share, closedProducer);
   }
 
-  #isFlushedWithin(timeoutMs: number, share: Share | undefined): Promise<boolean> {
+  #isFlushedWithin(timeoutMs: number, share: ProducerBufferShare | undefined): Promise<boolean> {
     const { timers, logger } = this.#ports;
     return isDoneWithin(timers, timeoutMs, this.flush(undefined, share)).catch((error: unknown) => {
       logger.warn('flush before close failed', { error: messageOf(error) });
@@ -444,7 +448,7 @@ export class Accumulator {
     this.#expiry = { timer, atMs };
   }
 
-  #notSentError(obstacle: WaitReason): RelevoError {
+  #notSentError(obstacle: RecordWaitReason): RelevoError {
     return new RelevoError(
       'DELIVERY_TIMED_OUT',
       `a record for topic "${obstacle.topic}" could not be sent within ${this.#settings.deliveryTimeoutMs} ms and was ` +
@@ -453,7 +457,7 @@ export class Accumulator {
     );
   }
 
-  #explainWait({ topic, writer, lastError }: WaitReason): string {
+  #explainWait({ topic, writer, lastError }: RecordWaitReason): string {
     if (writer === undefined) {
       const what = this.#topics.has(topic) ? 'a schema' : 'the topic';
       return `${what} could not be looked up${lastError ? ` (${lastError.message})` : ''}`;
@@ -477,7 +481,7 @@ export class Accumulator {
   }
 
   /** Resolves when all records accepted so far have succeeded or failed. `share` limits this to one producer. */
-  #untilSettled(share: Share | undefined): Deferred<void> {
+  #untilSettled(share: ProducerBufferShare | undefined): Deferred<void> {
     const all = deferred<void>();
     this.#waiting.whenAdmitted({ share }, () => {
       let left = 1;
@@ -498,7 +502,7 @@ export class Accumulator {
 
   // ------------------------------------------------------------------------------------------- events
 
-  #onMetadata(change: ViewChange): void {
+  #onMetadata(change: ClusterViewChange): void {
     for (const deleted of change.deleted) this.#onDeleted(deleted);
     for (const view of change.partitions) this.#writer(view)?.onLeader(view);
     for (const view of change.inSync) this.#writer(view)?.retryNow();

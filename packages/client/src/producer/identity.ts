@@ -10,7 +10,7 @@ import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/pr
 import type { Connections } from '@relevo/client-connection/connections';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import type { SeenStarts } from '@relevo/client-connection/seen-starts';
+import type { SeenBrokerRuns } from '@relevo/client-connection/seen-starts';
 
 /** How long to wait for a producer id before asking another broker. It is short, as no batch can be sent yet. */
 const ATTEMPT_MS = 1_000;
@@ -29,7 +29,7 @@ interface IdentityDeps {
 
 export class ProducerIdManager {
   readonly #metadata: Metadata;
-  readonly #seenStarts: SeenStarts;
+  readonly #seenStarts: SeenBrokerRuns;
   readonly #events: ProducerIdEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;

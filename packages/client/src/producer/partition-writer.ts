@@ -11,7 +11,7 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
-  BatchDecision,
+  ProducedBatchDecision,
   UnsettledBatch,
   ProducerIdentity,
   RecordError,
@@ -25,18 +25,18 @@ import type { PartitionView, TopicView } from '@relevo/client-connection/cluster
 import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import type { Figures } from '../figures.ts';
+import type { ClientMetricCounters } from '../figures.ts';
 import type { BufferPool } from './buffer-pool.ts';
-import type { BufferSpace, BufferUsage } from './buffer-space.ts';
+import type { ProducerBufferSpace, ProducerBufferUsage } from './buffer-space.ts';
 import type { CoarseClock } from './coarse-clock.ts';
 import type { ProducerIdManager } from './identity.ts';
 import type { BatchAttempt, ProduceChannelListener, ProduceChannel } from './produce-channel.ts';
-import { tooLargeError } from './prepared-record.ts';
+import { recordTooLargeError } from './prepared-record.ts';
 import { ProducerBatch } from './producer-batch.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { DeliveryHandler, SendHandle } from './producer-batch.ts';
 import type { ProducerSettings, UnsentRecords } from './producer-options.ts';
-import type { Share } from './share.ts';
+import type { ProducerBufferShare } from './share.ts';
 
 /** The transactional id, producer id and epoch with which transactional batches are sent. */
 export interface TransactionalIdentity {
@@ -48,7 +48,7 @@ export interface TransactionalIdentity {
 export interface PartitionWriterContext {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
-  readonly figures: Figures;
+  readonly figures: ClientMetricCounters;
   readonly settings: ProducerSettings;
   /** Undefined if the producer is not idempotent. */
   readonly identity: Pick<ProducerIdManager, 'get'> | undefined;
@@ -56,7 +56,7 @@ export interface PartitionWriterContext {
   readonly transactionalId: string | undefined;
   readonly deliver: DeliveryHandler;
   readonly pool: BufferPool;
-  readonly space: BufferSpace;
+  readonly space: ProducerBufferSpace;
   /** The monotonic clock, for use with each record. */
   readonly coarseClock: CoarseClock;
   channel(address: string): ProduceChannel;
@@ -123,9 +123,9 @@ export class PartitionWriter implements ProduceChannelListener {
   readonly topicId: string;
   readonly partition: number;
   /** What the partition's batches take of the buffer. */
-  readonly usage: BufferUsage;
+  readonly usage: ProducerBufferUsage;
   /** What the partition's `RecordIdWriter` takes. It is counted apart, because that can stall while batches move. */
-  readonly idUsage: BufferUsage;
+  readonly idUsage: ProducerBufferUsage;
   readonly #context: PartitionWriterContext;
   #channel: ProduceChannel | undefined;
   #open: ProducerBatch | undefined;
@@ -146,7 +146,7 @@ export class PartitionWriter implements ProduceChannelListener {
   #closed = false;
 
   constructor(
-    { view, usage }: { readonly view: TopicView; readonly usage: BufferUsage['topic'] },
+    { view, usage }: { readonly view: TopicView; readonly usage: ProducerBufferUsage['topic'] },
     partition: number,
     context: PartitionWriterContext,
   ) {
@@ -273,7 +273,7 @@ export class PartitionWriter implements ProduceChannelListener {
     const { maxRecordBytes } = settings;
     if (!batch.tryAppend(key, value, headers, timestamp, handle, maxRecordBytes)) {
       this.drain();
-      throw tooLargeError(this.name, maxRecordBytes);
+      throw recordTooLargeError(this.name, maxRecordBytes);
     }
     this.#open = batch;
     handle?.share?.add(batch, batch.sizeInBytes);
@@ -382,7 +382,7 @@ export class PartitionWriter implements ProduceChannelListener {
    * Fails the sends of one closed producer. Their batch is still sent if it also has records of
    * other producers, or if dropping it would leave a gap in the sequence numbers.
    */
-  withdraw(share: Share, error: (outcomeUnknown: boolean) => RelevoError): void {
+  withdraw(share: ProducerBufferShare, error: (outcomeUnknown: boolean) => RelevoError): void {
     if (this.#open?.isAbandoned === true) this.#seal(this.#open);
     const { queue } = this.#producer;
     for (const pending of queue.filter(({ batch }) => batch.isAbandoned)) {
@@ -535,7 +535,7 @@ export class PartitionWriter implements ProduceChannelListener {
     pending,
     code,
     answer,
-  }: BatchDecision<ProducerBatch, ProduceResponse>): void {
+  }: ProducedBatchDecision<ProducerBatch, ProduceResponse>): void {
     const { metadata, ports } = this.#context;
     switch (kind) {
       case 'written':

@@ -60,7 +60,7 @@ export function warnIfPartitionForwarded(
 }
 
 /** Records without a key switch to another partition after this time, even if they have not filled a batch. */
-export const STICKY_MAX_MS = 100;
+export const STICKY_PARTITION_MAX_MS = 100;
 
 /**
  * Records without a key go to one partition until it has received about one full batch (possibly in several
@@ -100,7 +100,7 @@ export class StickyPartitioner {
     if (partition !== this.#current) return;
     this.#bytes += batchBytes;
     const stayedMs = this.#clock.monotonicMs() - this.#sinceMs;
-    if (this.#bytes >= this.#batchBytes || stayedMs >= STICKY_MAX_MS) this.#current = -1;
+    if (this.#bytes >= this.#batchBytes || stayedMs >= STICKY_PARTITION_MAX_MS) this.#current = -1;
   }
 
   #choose(topic: TopicView): void {

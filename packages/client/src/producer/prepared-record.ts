@@ -2,12 +2,16 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
+import { JOB_DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
+import type { RecordFieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
-import { SCHEMA_ID_HEADERS, encodeFrameHeader, framed } from '@relevo/schema/framing';
+import {
+  SCHEMA_ID_HEADERS,
+  encodeSchemaIdPrefix,
+  withSchemaIdPrefix,
+} from '@relevo/schema/framing';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { unknownOptionHint } from '@relevo/client-connection/foreign-names';
@@ -19,11 +23,11 @@ import {
 } from '@relevo/client-connection/options';
 import type { OptionNames } from '@relevo/client-connection/options';
 import { valueToEncode, warnOfDoubleTransform } from '../schemas/forwarding.ts';
-import type { Readings } from '../schemas/forwarding.ts';
+import type { SchemaTransformReadings } from '../schemas/forwarding.ts';
 import { canonicalKeyOf } from '../schemas/keys.ts';
-import type { Keyed } from '../schemas/keys.ts';
+import type { KeyedRecordInput } from '../schemas/keys.ts';
 import { TOMBSTONE_HINT, isTopic } from '../schemas/topic.ts';
-import type { Fields, Topic, TopicPart } from '../schemas/topic.ts';
+import type { SchemaEncodedFields, Topic, TopicPart } from '../schemas/topic.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
@@ -38,10 +42,10 @@ import type {
   RecordHeaders,
 } from './producer-options.ts';
 
-export interface PreparedRecord extends PartitionChoice, Keyed {
+export interface PreparedRecord extends PartitionChoice, KeyedRecordInput {
   readonly topic: string;
-  readonly key: FieldInput;
-  readonly value: FieldInput;
+  readonly key: RecordFieldInput;
+  readonly value: RecordFieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
   /** The record's `id` or `jobId`. */
@@ -81,7 +85,7 @@ export const estimateRecordSize = (record: PreparedRecord): number =>
 
 /** Returns a record with its own copy of the bytes, so that the application may reuse its buffers. */
 export function withCopiedBytes(record: PreparedRecord): PreparedRecord {
-  const copy = <Data extends FieldInput>(data: Data): Data | Uint8Array =>
+  const copy = <Data extends RecordFieldInput>(data: Data): Data | Uint8Array =>
     data instanceof Uint8Array ? new Uint8Array(data) : data;
   const headers = record.headers.map(([name, value]): HeaderInput => [name, copy(value)]);
   return { ...record, key: copy(record.key), value: copy(record.value), headers };
@@ -100,14 +104,14 @@ export function checkedRecordSize(
 ): PreparedRecord {
   const { topic, key, value, headers, timestamp } = record;
   if (!EMPTY.hasRoomFor(key, value, headers, timestamp, maxRecordBytes)) {
-    throw tooLargeError(`topic "${topic}"`, maxRecordBytes);
+    throw recordTooLargeError(`topic "${topic}"`, maxRecordBytes);
   }
   if (view === undefined) return record;
   const partition = explicitPartition(view, record);
   return record.choose === undefined ? record : { ...record, partition, choose: undefined };
 }
 
-export const tooLargeError = (target: string, maxRecordBytes: number): RelevoError =>
+export const recordTooLargeError = (target: string, maxRecordBytes: number): RelevoError =>
   new RelevoError(
     'MESSAGE_TOO_LARGE',
     `a record for ${target} is larger than maxRecordBytes (${maxRecordBytes} bytes including the batch ` +
@@ -141,7 +145,7 @@ export class RecordPreparer<Key, Value> {
   }
 
   /** Validates and serializes a record. Throws INVALID_ARGUMENT or SERIALIZATION_FAILED. */
-  prepare(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
+  prepare(input: AnyRecord<Key, Value>, read?: SchemaTransformReadings): PreparedRecord {
     const record = this.prepareWithId(input, read);
     if (record.id === undefined) return record;
     const message = `a record in a transaction cannot have ${record.job ? 'a "jobId"' : 'an "id"'}, because an abort could not free the id again; leave it out, or use producer.send`;
@@ -149,17 +153,17 @@ export class RecordPreparer<Key, Value> {
   }
 
   /** Like `prepare`, but allows the field `id`, for records outside of transactions. */
-  prepareWithId(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
+  prepareWithId(input: AnyRecord<Key, Value>, read?: SchemaTransformReadings): PreparedRecord {
     const record = this.prepareUntraced(input, read);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
 
   /** Like `prepare`, but leaves no room for trace headers. */
-  prepareUntraced(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
+  prepareUntraced(input: AnyRecord<Key, Value>, read?: SchemaTransformReadings): PreparedRecord {
     return isDefined(input) ? this.#prepareTyped(input, read) : this.#prepareUntyped(input);
   }
 
-  #prepareTyped(input: DefinedRecord, read: Readings | undefined): PreparedRecord {
+  #prepareTyped(input: DefinedRecord, read: SchemaTransformReadings | undefined): PreparedRecord {
     const { topic, key, value, ...rest } = input;
     const record = this.#prepareUntyped({ ...rest, topic: topic.name });
     // The cast is needed because a `defineTopic` topic has its own key and value types.
@@ -229,12 +233,12 @@ const isDefined = <Key, Value>(input: AnyRecord<Key, Value>): input is DefinedRe
 /** Encodes key and value with zeros as schema ids, so a record has its final size before the registry answers. */
 export function encodeRecord(
   definition: Topic,
-  record: Fields,
-  read?: Readings,
-): Fields<FieldInput> & Keyed & { readonly definition: Topic } {
+  record: SchemaEncodedFields,
+  read?: SchemaTransformReadings,
+): SchemaEncodedFields<RecordFieldInput> & KeyedRecordInput & { readonly definition: Topic } {
   let { headers } = record;
-  let canonicalKey: Keyed['canonicalKey'];
-  const encode = (part: TopicPart): FieldInput => {
+  let canonicalKey: KeyedRecordInput['canonicalKey'];
+  const encode = (part: TopicPart): RecordFieldInput => {
     const { name, schema, serializer, isNullable } = part;
     const data = (record[name] ?? null) as never;
     const header = SCHEMA_ID_HEADERS[name];
@@ -249,8 +253,8 @@ export function encodeRecord(
       const payload = (name === 'key' && schema.encodeAsSent?.(input)) || schema.encode(input);
       warnOfDoubleTransform(definition, part, data, payload);
       if (name === 'key') canonicalKey = canonicalKeyOf(schema, input);
-      if (definition.schemaIdIn === 'payload') return framed(0, payload);
-      headers = [...headers, [header, encodeFrameHeader(NO_GUID, payload.message)]];
+      if (definition.schemaIdIn === 'payload') return withSchemaIdPrefix(0, payload);
+      headers = [...headers, [header, encodeSchemaIdPrefix(NO_GUID, payload.message)]];
       return payload.bytes;
     } catch (cause) {
       const hint = name === 'value' && record.value === null ? TOMBSTONE_HINT : '';
@@ -359,7 +363,11 @@ export function checkedRecordId(name: 'id' | 'jobId', id: unknown): string {
   return checkedText(text, name);
 }
 
-function field<Data>(serializer: Serializer<Data, unknown>, data: Data, what: string): FieldInput {
+function field<Data>(
+  serializer: Serializer<Data, unknown>,
+  data: Data,
+  what: string,
+): RecordFieldInput {
   let out: unknown;
   try {
     out = serializer.serialize(data);
@@ -394,7 +402,7 @@ function withDeliverAt(
   timestamp: number,
 ): readonly HeaderInput[] {
   const ms = typeof deliverAt === 'object' ? Number(deliverAt) : deliverAt;
-  if (!Number.isFinite(ms) || ms < 0 || ms > timestamp + DELAY_MAX_MS) {
+  if (!Number.isFinite(ms) || ms < 0 || ms > timestamp + JOB_DELAY_MAX_MS) {
     throw invalidArgument(
       'deliverAt',
       "a Date or ms since 1970, at most 30 days after the record's timestamp",

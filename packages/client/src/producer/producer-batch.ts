@@ -5,8 +5,8 @@
  */
 import { assert } from '@relevo/base/assert';
 import { BatchBuilder } from '@relevo/record/batch-builder';
-import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
-import { patchProducer, readBatchHeader } from '@relevo/record/batch-header';
+import type { RecordFieldInput, HeaderInput } from '@relevo/record/batch-builder';
+import { patchBatchProducer, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs, CompressionType } from '@relevo/record/compression';
 import { receiptTokensOf } from '@relevo/record/receipt-token';
@@ -16,7 +16,7 @@ import type { BatchProducerFields } from '@relevo/client-core/partition-producer
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Delivery, Receipt } from './producer-options.ts';
-import type { Share } from './share.ts';
+import type { ProducerBufferShare } from './share.ts';
 
 /** The promise of one `send` call. */
 export interface SendHandle {
@@ -24,7 +24,7 @@ export interface SendHandle {
   reject: (error: RelevoError) => void;
   timestamp: number;
   /** The producer that sent the record, if several producers share the accumulator. */
-  share?: Share | undefined;
+  share?: ProducerBufferShare | undefined;
 }
 
 /** Called with the outcome of a batch. */
@@ -90,14 +90,14 @@ export class ProducerBatch {
   }
 
   /** Rejects the `send` promises of one of the producers that share this batch. Its records stay in the batch. */
-  rejectSendsOf(share: Share, error: RelevoError): void {
+  rejectSendsOf(share: ProducerBufferShare, error: RelevoError): void {
     for (const handle of this.#handles) if (handle?.share === share) handle.reject(error);
   }
 
   /** Returns false if there is no room. `handle` is undefined for enqueued records. */
   tryAppend(
-    key: FieldInput,
-    value: FieldInput,
+    key: RecordFieldInput,
+    value: RecordFieldInput,
     headers: readonly HeaderInput[],
     timestampMs: number,
     handle: SendHandle | undefined,
@@ -140,7 +140,7 @@ export class ProducerBatch {
       // Write the new producer fields into a copy, because an earlier send may still use the
       // buffer.
       this.bytes = this.bytes.slice();
-      patchProducer(this.bytes, 0, numbers, crc32c);
+      patchBatchProducer(this.bytes, 0, numbers, crc32c);
     }
     this.#numbers = numbers;
     return this.bytes;

@@ -223,7 +223,7 @@ export const DEFAULT_PRODUCER_SETTINGS: ProducerSettings = producerSettings({});
 const DEFAULT_VALUES: readonly unknown[] = Object.values(DEFAULT_PRODUCER_SETTINGS);
 
 /** Whether all of these producer settings have their default values. */
-export const areDefaultSettings = (settings: ProducerSettings): boolean =>
+export const areDefaultProducerSettings = (settings: ProducerSettings): boolean =>
   Object.values(settings).every((value, index) => value === DEFAULT_VALUES[index]);
 
 /** Validates a producer's options and fills in defaults. Throws INVALID_ARGUMENT. */

@@ -20,7 +20,7 @@ import { CoarseClock } from './coarse-clock.ts';
 import { RecordPreparer } from './prepared-record.ts';
 import type { AnyRecord, PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
-import { areDefaultSettings, producerSettings } from './producer-options.ts';
+import { areDefaultProducerSettings, producerSettings } from './producer-options.ts';
 import type {
   ProducerOptions,
   ProducerRecord,
@@ -29,8 +29,8 @@ import type {
 } from './producer-options.ts';
 import type { Producers } from './producers.ts';
 import { producerWritable } from './record-stream.ts';
-import { sendAllAndWait, isReadonlyArray, prepareAll } from './send-all.ts';
-import { Share } from './share.ts';
+import { sendAllAndWait, isReadonlyArray, prepareAllRecords } from './send-all.ts';
+import { ProducerBufferShare } from './share.ts';
 
 export interface ProducerDeps extends AccumulatorDeps {
   readonly clientId: string;
@@ -49,7 +49,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   /** For records outside of transactions. */
   readonly #accumulator: Accumulator;
   /** This producer's part of a shared accumulator; undefined if it has an accumulator of its own. */
-  readonly #share: Share | undefined;
+  readonly #share: ProducerBufferShare | undefined;
   readonly #transactions: ProducerTransactions<Key, Value>;
   #closing: Promise<void> | undefined;
 
@@ -67,8 +67,8 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
     );
     this.#reportsDeliveries = onDelivery !== undefined;
     this.#transactions = new ProducerTransactions(options, this.#preparer, deps);
-    const isShared = onDelivery === undefined && areDefaultSettings(settings);
-    this.#share = isShared ? new Share() : undefined;
+    const isShared = onDelivery === undefined && areDefaultProducerSettings(settings);
+    this.#share = isShared ? new ProducerBufferShare() : undefined;
     this.#accumulator = isShared
       ? deps.producers.shared(deps)
       : new Accumulator({ settings, onDelivery }, deps);
@@ -113,7 +113,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
       if (options !== undefined) checkOptionNames('send', options, { signal: true });
       if (signal?.aborted === true) throw abortedError('send', { cause: signal.reason });
       if (!isReadonlyArray(input)) return this.#send(this.#prepare(input), signal);
-      const records = prepareAll(input, (record) =>
+      const records = prepareAllRecords(input, (record) =>
         this.#accumulator.checked(this.#prepare(record)),
       );
       return this.#accumulator.asArray(() =>

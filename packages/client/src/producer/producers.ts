@@ -9,13 +9,13 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { Accumulator } from './accumulator.ts';
-import type { AccumulatorDeps, AccumulatorEvents, WriterWait } from './accumulator.ts';
+import type { AccumulatorDeps, AccumulatorEvents, ProducerTopicWait } from './accumulator.ts';
 import { DEFAULT_PRODUCER_SETTINGS } from './producer-options.ts';
 import type { UnsentRecords } from './producer-options.ts';
 
 interface Transactions {
   close(timeoutMs?: number): Promise<void>;
-  waits(): readonly WriterWait[];
+  waits(): readonly ProducerTopicWait[];
 }
 
 const IDLE_MS = 10_000;
@@ -84,7 +84,7 @@ export class Producers implements AccumulatorEvents {
   }
 
   /** For health checks: what the pending records and the running transactions wait for. */
-  waits(): WriterWait[] {
+  waits(): ProducerTopicWait[] {
     return [...this.#awake, ...new Set(this.#running.values())].flatMap((each) => each.waits());
   }
 

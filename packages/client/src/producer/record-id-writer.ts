@@ -14,11 +14,11 @@ import type { Logger } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
 import {
-  CANCELLED_ID_WARNING,
-  REPLACED_STATES,
+  CANCELLED_JOB_ID_WARNING,
+  REPLACED_JOB_STATES,
   SEND_ONCE_RECORDS_MAX,
 } from '@relevo/domain/record-ids';
-import type { FieldInput } from '@relevo/record/batch-builder';
+import type { RecordFieldInput } from '@relevo/record/batch-builder';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import type { RecordWithId, SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Connections } from '@relevo/client-connection/connections';
@@ -129,7 +129,7 @@ export class RecordIdWriter {
   }
 
   /** Whether a record with this key must be added here, to keep its order. */
-  hasPendingKey(key: FieldInput): boolean {
+  hasPendingKey(key: RecordFieldInput): boolean {
     return key !== null && this.#keys.has(keyHash(key));
   }
 
@@ -407,7 +407,7 @@ export class RecordIdWriter {
 }
 
 /** Copies the bytes, because the application may reuse its buffer while the record is queued. */
-function copyOf(field: FieldInput): Uint8Array | undefined {
+function copyOf(field: RecordFieldInput): Uint8Array | undefined {
   if (field === null) return undefined;
   return typeof field === 'string' ? utf8Encode(field) : new Uint8Array(field);
 }
@@ -420,10 +420,10 @@ function reportJob(
 ): Pick<Receipt, 'isCancelled' | 'replaced'> | undefined {
   if (message !== '') logger.warn(message, { topic });
   if (isCancelled) {
-    logger.warn(CANCELLED_ID_WARNING, { topic });
+    logger.warn(CANCELLED_JOB_ID_WARNING, { topic });
     return { isCancelled };
   }
-  const replaced = REPLACED_STATES.find((state) => state === text);
+  const replaced = REPLACED_JOB_STATES.find((state) => state === text);
   return replaced && { replaced };
 }
 

@@ -50,7 +50,7 @@ function commonError(outcomes: readonly Outcome[]): RelevoError {
 }
 
 /** Prepares all records before the first is sent, so that an invalid one does not leave half of them written. */
-export function prepareAll<Input, Prepared>(
+export function prepareAllRecords<Input, Prepared>(
   records: readonly Input[],
   prepare: (record: Input) => Prepared,
 ): Prepared[] {

@@ -5,7 +5,7 @@ interface Batch {
   onSettled(listener: () => void): void;
 }
 
-export class Share {
+export class ProducerBufferShare {
   /** The unacknowledged batches, with the bytes that this producer has added to each. */
   readonly #parts = new Map<Batch, { bytes: number }>();
   /** This producer's pending `flush` calls. Closing it resolves them, even if shared batches are still in flight. */

@@ -4,7 +4,7 @@
  */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import type { StatusKeeper } from '@relevo/client-connection/connection-status';
+import type { ConnectionStatusTracker } from '@relevo/client-connection/connection-status';
 import type { PartitionWriter } from './partition-writer.ts';
 
 const LOOK_MS = 1_000;
@@ -17,7 +17,7 @@ const INTERVAL_MS = 30_000;
 
 export class StallLogger {
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>;
-  readonly #contact: StatusKeeper;
+  readonly #contact: ConnectionStatusTracker;
   readonly #active: ReadonlySet<PartitionWriter>;
   /** The partitions that were logged as stalled, and have had no successful write since. */
   readonly #stalled = new Set<PartitionWriter>();
@@ -27,7 +27,7 @@ export class StallLogger {
   /** `active` is the producer's live set of the partitions that have unacknowledged batches. */
   constructor(
     ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>,
-    contact: StatusKeeper,
+    contact: ConnectionStatusTracker,
     active: ReadonlySet<PartitionWriter>,
   ) {
     this.#ports = ports;

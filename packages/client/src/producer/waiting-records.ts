@@ -13,13 +13,13 @@ import type { TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { Topic } from '../schemas/topic.ts';
-import type { BufferSpace } from './buffer-space.ts';
+import type { ProducerBufferSpace } from './buffer-space.ts';
 import type { PartitionWriter } from './partition-writer.ts';
 import { keyHash } from './partitioner.ts';
 import { estimateRecordSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
-import type { Share } from './share.ts';
+import type { ProducerBufferShare } from './share.ts';
 
 export interface WaitingRecord {
   readonly record: PreparedRecord;
@@ -30,7 +30,7 @@ export interface WaitingRecord {
 }
 
 /** What the records of one queue wait for. */
-export interface WaitReason {
+export interface RecordWaitReason {
   readonly topic: string;
   /** The partition that has no room in the buffer. Undefined during a lookup. */
   readonly writer: PartitionWriter | undefined;
@@ -40,7 +40,7 @@ export interface WaitReason {
 
 /** Selects the records of one producer, of one topic, or both. */
 export interface RecordFilter {
-  readonly share?: Share | undefined;
+  readonly share?: ProducerBufferShare | undefined;
   readonly topic?: string | undefined;
 }
 
@@ -69,7 +69,7 @@ interface Waiting extends WaitingRecord {
   onMoved: (() => void)[] | undefined;
 }
 
-interface Queue extends WaitReason {
+interface Queue extends RecordWaitReason {
   readonly records: Fifo<Waiting>;
   lastError: RelevoError | undefined;
 }
@@ -84,16 +84,20 @@ interface PartitionQueues {
 export class WaitingRecords {
   readonly #events: WaitingRecordsEvents;
   readonly #registry: SchemaRegistryClient;
-  readonly #space: BufferSpace;
+  readonly #space: ProducerBufferSpace;
   readonly #byTopic = new Map<string, Queue>();
   readonly #byWriter = new Map<PartitionWriter, PartitionQueues>();
   /** The number of waiting records of each topic and each producer that has any. */
-  readonly #counts = new Map<string | Share, number>();
+  readonly #counts = new Map<string | ProducerBufferShare, number>();
   #bytes = 0;
   #serial = 0;
   #admitting: 'no' | 'yes' | 'again' = 'no';
 
-  constructor(registry: SchemaRegistryClient, space: BufferSpace, events: WaitingRecordsEvents) {
+  constructor(
+    registry: SchemaRegistryClient,
+    space: ProducerBufferSpace,
+    events: WaitingRecordsEvents,
+  ) {
     this.#registry = registry;
     this.#space = space;
     this.#events = events;
@@ -105,7 +109,7 @@ export class WaitingRecords {
   }
 
   /** Whether any record of this topic or producer is waiting. */
-  has(owner: string | Share): boolean {
+  has(owner: string | ProducerBufferShare): boolean {
     return this.#bytes > 0 && this.#counts.has(owner);
   }
 
@@ -165,7 +169,7 @@ export class WaitingRecords {
   }
 
   /** Rejects the records that are past their deadline; returns the next deadline. */
-  expire(nowMs: number, reason: (obstacle: WaitReason) => RelevoError): number {
+  expire(nowMs: number, reason: (obstacle: RecordWaitReason) => RelevoError): number {
     for (const queue of this.#queues()) {
       let error: RelevoError | undefined;
       while ((queue.records.peek()?.deadlineMs ?? Infinity) <= nowMs) {
@@ -183,7 +187,10 @@ export class WaitingRecords {
   /** Rejects the waiting records. `share` and `writers` limit this to one producer or some partitions. */
   rejectAll(
     error: RelevoError,
-    { share, writers }: { readonly share?: Share; readonly writers?: ReadonlySet<unknown> } = {},
+    {
+      share,
+      writers,
+    }: { readonly share?: ProducerBufferShare; readonly writers?: ReadonlySet<unknown> } = {},
   ): void {
     const refused: Waiting[] = [];
     for (const { writer, records } of this.#queues()) {
@@ -202,7 +209,7 @@ export class WaitingRecords {
   }
 
   /** What each queue that has records waits for, with the deadline of its oldest one. */
-  waitReasons(): { readonly obstacle: WaitReason; readonly deadlineMs: number }[] {
+  waitReasons(): { readonly obstacle: RecordWaitReason; readonly deadlineMs: number }[] {
     return this.#queues().flatMap((obstacle) => {
       const oldest = obstacle.records.peek();
       return oldest === undefined ? [] : { obstacle, deadlineMs: oldest.deadlineMs };

@@ -1,20 +1,20 @@
 /** Hands a worker's jobs to its `run` handlers or its for-await loop, at most `concurrency` at a time. */
 import { Fifo } from '@relevo/base/fifo';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
-import { WorkSession } from '@relevo/client-core/work/work-session';
+import { QueueWorkerSession } from '@relevo/client-core/work/work-session';
 import type { PartitionLeader, WorkSessionDeps } from '@relevo/client-core/work/work-session';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import { isDoneBefore } from '@relevo/client-connection/waiting';
+import { isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
 import type { HealthProblem } from '../health/health.ts';
-import { leaderProblem } from '../health/reporter.ts';
+import { queueLeaderHealthProblem } from '../health/reporter.ts';
 import { TimeSlicer } from '../time-slicer.ts';
 import { PrefetchEstimator } from './prefetch.ts';
-import type { WorkerSettings } from './queue-options.ts';
+import type { QueueWorkerSettings } from './queue-options.ts';
 
 export interface StartedJob {
   readonly held: HeldJob;
@@ -23,20 +23,20 @@ export interface StartedJob {
 }
 
 export class JobFeed {
-  readonly #settings: WorkerSettings;
+  readonly #settings: QueueWorkerSettings;
   readonly #deps: LinkDeps;
   readonly #prefetch: PrefetchEstimator;
   readonly #turns: TimeSlicer;
   readonly #waiting = new Fifo<(job: StartedJob | undefined) => void>();
   /** The jobs that the application has received, and whose locks this worker still holds, with their start times. */
   readonly #started = new Map<HeldJob, number>();
-  #session: WorkSession | undefined;
+  #session: QueueWorkerSession | undefined;
   #loops = 1;
   #isStopped = false;
   #onSettled: (() => void) | undefined;
   #stopListening: (() => void) | undefined;
 
-  constructor(settings: WorkerSettings, deps: LinkDeps) {
+  constructor(settings: QueueWorkerSettings, deps: LinkDeps) {
     this.#settings = settings;
     this.#deps = deps;
     this.#turns = new TimeSlicer(deps.ports.timers, () => this.#dispatchJobs());
@@ -55,7 +55,7 @@ export class JobFeed {
 
   /** The jobs that hold up whole partitions, so that this worker gets nothing from them. */
   get problems(): HealthProblem[] {
-    return this.#session?.problems.map(leaderProblem) ?? [];
+    return this.#session?.problems.map(queueLeaderHealthProblem) ?? [];
   }
 
   isLastAttempt(job: HeldJob): boolean {
@@ -71,7 +71,7 @@ export class JobFeed {
     this.#forgetCluster();
     const { ports, metadata, connections } = this.#deps;
     const { group, topics, prioritized: isPrioritized } = this.#settings;
-    const session = new WorkSession(
+    const session = new QueueWorkerSession(
       { ...member, group, topics, isPrioritized },
       sessionDeps(this.#deps),
       {
@@ -134,7 +134,7 @@ export class JobFeed {
   /** Returns unfinished jobs to the queue, and waits until the leaders have answered all acknowledgements. */
   async leave(): Promise<void> {
     const session = this.#session;
-    if (session && !(await isDoneBefore(this.#deps.deadline?.passed, session.leave())))
+    if (session && !(await isDoneBeforeAbort(this.#deps.deadline?.passed, session.leave())))
       session.abort('the client is closed');
     this.#stopListening?.();
   }

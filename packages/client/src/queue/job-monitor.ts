@@ -2,9 +2,9 @@
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { SlowRecords } from '../group/slow-records.ts';
-import type { BusyRecords } from '../group/slow-records.ts';
-import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
+import { SlowRecordMonitor } from '../group/slow-records.ts';
+import type { RecordsBeingHandled } from '../group/slow-records.ts';
+import type { HandlerState, StuckHandlerRecord } from '../handlers/handler-state.ts';
 import { errorKind } from '../health/failures.ts';
 
 type WatchPorts = Pick<Ports, 'clock' | 'timers' | 'logger'>;
@@ -24,13 +24,13 @@ const FAILURES_KEPT_MS = 60_000;
 export class JobMonitor {
   /** The job that is being processed in each of the worker's concurrency slots. */
   readonly current: (HeldJob | undefined)[] = [];
-  readonly slowRecords: SlowRecords;
+  readonly slowRecords: SlowRecordMonitor;
   readonly #ports: WatchPorts;
   #failures: Failures | undefined;
   #timer: TimerHandle | undefined;
 
   constructor(group: string, ports: WatchPorts) {
-    this.slowRecords = new SlowRecords(group, ports);
+    this.slowRecords = new SlowRecordMonitor(group, ports);
     this.#ports = ports;
   }
 
@@ -57,7 +57,7 @@ export class JobMonitor {
   }
 
   state(): HandlerState {
-    const troubles: HandlerTrouble[] = [];
+    const troubles: StuckHandlerRecord[] = [];
     if (this.#failures !== undefined) {
       const { firstMs, lastMs, ...last } = this.#failures;
       troubles.push({ kind: 'failing', ...last, forMs: Math.round(lastMs - firstMs) });
@@ -65,7 +65,7 @@ export class JobMonitor {
     return this.slowRecords.stateOf(this.#busy(), troubles);
   }
 
-  #busy(): BusyRecords<TopicPartition>[] {
+  #busy(): RecordsBeingHandled<TopicPartition>[] {
     return this.current.flatMap((job) => {
       if (job === undefined) return [];
       const { partition, offset } = job.record;

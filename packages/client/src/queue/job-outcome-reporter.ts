@@ -17,10 +17,10 @@ import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/h
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import { ABANDONED_JOB_ERRORS } from '@relevo/domain/queue-headers';
 import { RelevoError, callbackError } from '@relevo/client-connection/errors';
-import { isDoneBefore, sleepUnlessAborted } from '@relevo/client-connection/waiting';
+import { isDoneBeforeAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { actionErrorText } from './job.ts';
-import type { AttemptListener, AttemptEnding, Job } from './job.ts';
+import { jobActionErrorText } from './job.ts';
+import type { JobAttemptListener, JobAttemptEnding, Job } from './job.ts';
 import type { QueueRunOptions } from './queue-options.ts';
 import type { JobReceipt, JobStatus } from './queues-admin-types.ts';
 
@@ -40,7 +40,7 @@ interface Deps extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'> {
   readonly onThrown: (error: RelevoError) => void;
 }
 
-export class JobOutcomeReporter<Key, Value> implements AttemptListener<Key, Value> {
+export class JobOutcomeReporter<Key, Value> implements JobAttemptListener<Key, Value> {
   readonly #callbacks: QueueRunOptions<Key, Value>;
   readonly #deps: Deps;
   /** The running inquiries, by the name of their job. */
@@ -63,7 +63,7 @@ export class JobOutcomeReporter<Key, Value> implements AttemptListener<Key, Valu
   ended(
     job: Job<Key, Value>,
     held: HeldJob,
-    ending: AttemptEnding,
+    ending: JobAttemptEnding,
     failure: AcknowledgementFailure | undefined,
   ): void {
     const { action, given } = ending;
@@ -79,7 +79,7 @@ export class JobOutcomeReporter<Key, Value> implements AttemptListener<Key, Valu
   }
 
   /** Takes note of an attempt that has lost its lock, or whose `ending` was not confirmed. */
-  lost(job: Job<Key, Value>, held: HeldJob, ending?: AttemptEnding): void {
+  lost(job: Job<Key, Value>, held: HeldJob, ending?: JobAttemptEnding): void {
     if (this.#callbacks.onFailed === undefined || held.isCancelled || this.#isClosed) return;
     const name = jobName(held);
     const mayHaveFailed = ending?.action.case === 'reject' || this.#deps.isLastAttempt(held);
@@ -104,14 +104,14 @@ export class JobOutcomeReporter<Key, Value> implements AttemptListener<Key, Valu
     if (inquiries.length === 0) return;
     const stopAll = (): void => inquiries.forEach(({ stop }) => stop.abort());
     const timer = this.#deps.timers.after(CLOSING_MS, stopAll);
-    await isDoneBefore(deadline, Promise.all(inquiries.map(({ done }) => done)));
+    await isDoneBeforeAbort(deadline, Promise.all(inquiries.map(({ done }) => done)));
     timer.cancel();
     stopAll();
   }
 
   async #lookUpStatus(
     job: Job<Key, Value>,
-    ending: AttemptEnding | undefined,
+    ending: JobAttemptEnding | undefined,
     signal: AbortSignal,
   ): Promise<void> {
     const { clock, timers, random, memberId, statusOf } = this.#deps;
@@ -129,7 +129,7 @@ export class JobOutcomeReporter<Key, Value> implements AttemptListener<Key, Valu
       if (Object.values(ABANDONED_JOB_ERRORS).includes(error))
         this.#failed(job, new RelevoError('INVALID_RECORD_STATE', error));
       // Any other error comes from a worker that has got the job again, and reports it itself.
-      else if (ending !== undefined && error === actionErrorText(ending.action))
+      else if (ending !== undefined && error === jobActionErrorText(ending.action))
         this.#failed(job, ending.given);
       return;
     }

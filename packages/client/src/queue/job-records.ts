@@ -5,13 +5,13 @@ import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
 import type { DescribedTopic } from '../admin-results.ts';
 import { Consumer } from '../consumer/consumer.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
-import { Figures } from '../figures.ts';
+import { ClientMetricCounters } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Isolation } from '../isolation.ts';
 import type { JobReceipt, JobStatus, PeekedJob } from './queues-admin-types.ts';
 
 /** The default timeout, the same as for other admin calls. */
-export const TIMEOUT_MS = 30_000;
+export const JOB_READ_TIMEOUT_MS = 30_000;
 /** Jobs whose offsets are at most this far apart are read in one range, along with the records in between. */
 const GAP_MAX = 1_000;
 
@@ -27,7 +27,7 @@ export interface RecordsDeps extends LinkDeps {
 export async function* readOffsetRange(
   deps: LinkDeps,
   { topic, partition, offset, until }: JobReceipt & { readonly until: number },
-  { isolation, timeoutMs = TIMEOUT_MS, signal }: Reading,
+  { isolation, timeoutMs = JOB_READ_TIMEOUT_MS, signal }: Reading,
 ): AsyncGenerator<readonly RawRecord[], void, undefined> {
   if (offset >= until) return;
   const consumer = new Consumer<DefaultData, DefaultData>(
@@ -36,7 +36,12 @@ export async function* readOffsetRange(
       isolation,
       onOutOfRange: 'earliest',
     },
-    { ...deps, figures: new Figures(), onOpened: () => undefined, onClosed: () => undefined },
+    {
+      ...deps,
+      figures: new ClientMetricCounters(),
+      onOpened: () => undefined,
+      onClosed: () => undefined,
+    },
   );
   const onTimeout = (): RelevoError =>
     new RelevoError(

@@ -7,7 +7,7 @@ import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/h
 import { originalJobName } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
-  DELAY_MAX_MS,
+  JOB_DELAY_MAX_MS,
   JOB_CANCELLED_MESSAGE,
   JOB_ERROR_LENGTH_MAX,
   JOB_ID_HEADER,
@@ -65,18 +65,18 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
 }
 
 /** How a worker has ended an attempt. `given` is the result or the error, as the application gave it. */
-export interface AttemptEnding {
+export interface JobAttemptEnding {
   readonly action: JobAction;
   readonly given: unknown;
 }
 
 /** Is told how each attempt begins and ends. See `JobOutcomeReporter`. */
-export interface AttemptListener<Key, Value> {
+export interface JobAttemptListener<Key, Value> {
   started(held: HeldJob): void;
   ended(
     job: Job<Key, Value>,
     held: HeldJob,
-    ending: AttemptEnding,
+    ending: JobAttemptEnding,
     failure: AcknowledgementFailure | undefined,
   ): void;
   lost(job: Job<Key, Value>, held: HeldJob): void;
@@ -86,7 +86,7 @@ export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
   /** The serializer for results, if `run` was given one. */
   result: Serializer<unknown, unknown> | undefined;
   /** Set by `run`. A for-await loop reports nothing. */
-  reports: AttemptListener<Key, Value> | undefined;
+  reports: JobAttemptListener<Key, Value> | undefined;
   readonly logger: Logger;
   readonly decoderOf: DecoderOf | undefined;
   /** Called when the job is acknowledged or has lost its lock. It may be called more than once. */
@@ -219,7 +219,7 @@ export function acceptWithResult(
 }
 
 /** Returns the error text that an action gives to the leader. */
-export const actionErrorText = (action: JobAction): string | undefined =>
+export const jobActionErrorText = (action: JobAction): string | undefined =>
   action.case === 'reject'
     ? action.value.reason
     : action.case === 'release'
@@ -234,7 +234,7 @@ const isCancellation = (job: HeldJob, { message }: AcknowledgementFailure): bool
 export function warnIfJobFailed(logger: Logger, job: HeldJob, action: JobAction): void {
   const isFinal = action.case === 'reject' || (action.case === 'release' && job.isLastAttempt);
   if (!isFinal || job.isCancelled) return;
-  const error = actionErrorText(action) ?? 'none was given';
+  const error = jobActionErrorText(action) ?? 'none was given';
   logger.warn('a job has failed for good', { job: jobName(job), attempt: job.attempt, error });
 }
 
@@ -264,7 +264,7 @@ export const bufferOf = (bytes: Uint8Array | undefined): Buffer | undefined =>
 const isJobId = ({ key }: { readonly key: string }): boolean => key === JOB_ID_HEADER;
 
 function checkedDelay(delayMs: number): number {
-  if (typeof delayMs === 'number' && delayMs >= 0 && delayMs <= DELAY_MAX_MS)
+  if (typeof delayMs === 'number' && delayMs >= 0 && delayMs <= JOB_DELAY_MAX_MS)
     return Math.ceil(delayMs);
-  throw invalidArgument('delayMs', `a number from 0 to ${DELAY_MAX_MS} (30 days)`, delayMs);
+  throw invalidArgument('delayMs', `a number from 0 to ${JOB_DELAY_MAX_MS} (30 days)`, delayMs);
 }

@@ -11,7 +11,7 @@ import type {
 } from '@relevo/rpc/gen/client/queues';
 import { toRelevoError, isRetriable } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import { deferred, isDoneBefore } from '@relevo/client-connection/waiting';
+import { deferred, isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
@@ -112,7 +112,7 @@ export class QueueMembership {
     this.#left = deferred();
     this.#stream.end();
     this.#expectResponse(LEAVE_MS);
-    await isDoneBefore(this.#deps.deadline?.passed, this.#left.promise);
+    await isDoneBeforeAbort(this.#deps.deadline?.passed, this.#left.promise);
   }
 
   #expectResponse(withinMs: number): void {

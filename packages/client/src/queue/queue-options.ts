@@ -1,6 +1,6 @@
 /** Options of a worker, and their checks. */
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
-import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
+import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import {
   DAY_MS,
@@ -109,12 +109,12 @@ export interface ResultRunOptions<Key, Value, Result> extends Omit<
 }
 
 /** The options of `run`, with or without a serializer for results. */
-export type AnyRunOptions<Key, Value> = JobRunOptions<Key, Value> & {
+export type AnyJobRunOptions<Key, Value> = JobRunOptions<Key, Value> & {
   readonly result?: Serializer<unknown, unknown>;
 };
 
 /** The checked options with defaults. */
-export interface WorkerSettings {
+export interface QueueWorkerSettings {
   readonly group: string;
   readonly topics: readonly string[];
   readonly prioritized: boolean;
@@ -158,7 +158,7 @@ const CALLBACK_NAMES: OptionNames<QueueRunOptions<never, never>> = {
 const LOCK_MAX_MS = 12 * 3_600_000;
 
 /** Validates a queue worker's options and fills in defaults. Throws INVALID_ARGUMENT. */
-export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): WorkerSettings {
+export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): QueueWorkerSettings {
   checkOptionNames('queue', options, NAMES);
   checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
   const topics = [
@@ -179,7 +179,9 @@ export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): W
   };
 }
 
-function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings' | 'optionNames'> {
+function clusterSettings(
+  options: QueueSettings,
+): Pick<QueueWorkerSettings, 'settings' | 'optionNames'> {
   const optionNames = new Map<string, string>();
   const settings = new Map<string, string>();
   checkHandlingOptions(options);
@@ -218,14 +220,14 @@ function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings
       checkedChoice(name, value, allowed);
   add(['from'], 'share.auto.offset.reset', among('earliest', 'latest'));
   add(['attempts', 'retry.attempts'], 'share.delivery.count.limit', between(1, 1000));
-  add(['backoffMs', 'retry.initialMs'], 'share.retry.backoff.ms', between(0, DELAY_MAX_MS));
-  add(['backoffMaxMs', 'retry.maxMs'], 'share.retry.backoff.max.ms', between(0, DELAY_MAX_MS));
+  add(['backoffMs', 'retry.initialMs'], 'share.retry.backoff.ms', between(0, JOB_DELAY_MAX_MS));
+  add(['backoffMaxMs', 'retry.maxMs'], 'share.retry.backoff.max.ms', between(0, JOB_DELAY_MAX_MS));
   add(['retry.jitter'], 'share.retry.backoff.jitter', (_, part) => part);
   add(['deadLetterTopic'], 'errors.deadletterqueue.topic.name', checkedString);
   add(['ordering', 'by'], 'share.ordering', among('none', 'key'));
   add(['lockMs'], 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
   add(['isolation'], 'share.isolation.level', among('read_uncommitted', 'read_committed'));
-  add(['resultRetentionMs'], 'share.result.retention.ms', between(0, DELAY_MAX_MS));
+  add(['resultRetentionMs'], 'share.result.retention.ms', between(0, JOB_DELAY_MAX_MS));
   add(['rateLimit.max'], 'share.rate.limit.max', between(0, 1_000_000_000));
   add(['rateLimit.perMs'], 'share.rate.limit.per.ms', between(1, DAY_MS));
   return { settings, optionNames };
@@ -233,11 +235,11 @@ function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings
 
 /** Validates the arguments of `run`, and converts `run(handler, more)` to one options object. */
 export function jobRunOptions<Key, Value>(
-  first: AnyRunOptions<Key, Value> | JobHandler<Key, Value>,
+  first: AnyJobRunOptions<Key, Value> | JobHandler<Key, Value>,
   more: QueueRunOptions<Key, Value>,
-): AnyRunOptions<Key, Value> {
+): AnyJobRunOptions<Key, Value> {
   checkOptionNames('call of run', more, CALLBACK_NAMES);
-  const options: AnyRunOptions<Key, Value> =
+  const options: AnyJobRunOptions<Key, Value> =
     typeof first === 'function' ? { ...more, handler: (job) => first(job) } : first;
   if (typeof options === 'object')
     checkOptionNames("worker's run", options, {
@@ -258,9 +260,9 @@ export function jobRunOptions<Key, Value>(
 
 /** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
 export const withJobRunOptions = (
-  worker: WorkerSettings,
+  worker: QueueWorkerSettings,
   run: HandlingOptions,
-): WorkerSettings => ({
+): QueueWorkerSettings => ({
   ...worker,
   concurrency: run.concurrency ?? worker.concurrency,
   settings: new Map([...worker.settings, ...clusterSettings(run).settings]),

@@ -1,7 +1,7 @@
 /** A queue worker. It joins its share group when the application calls `start` or `run`, or begins to iterate. */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { GIVE_BACK_ACTION, jobName } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK_JOB_ACTION, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
@@ -12,17 +12,21 @@ import {
   closedError,
 } from '@relevo/client-connection/errors';
 import { DAY_MS, checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
-import { deferred, isDoneBefore, onAbort } from '@relevo/client-connection/waiting';
+import { deferred, isDoneBeforeAbort, onAbort } from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
-import type { Figures } from '../figures.ts';
+import type { ClientMetricCounters } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { withHandlerTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
-import { handlerProblem, missingTopicProblems, waitProblems } from '../health/activity.ts';
+import {
+  handlerProblem,
+  missingTopicProblems,
+  stalledOperationProblems,
+} from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
 import { PendingCalls, SCHEMA_LOOKUP_CALL, withUnfinishedWork } from '../health/pending-calls.ts';
@@ -41,25 +45,25 @@ import {
   truncatedErrorText,
   warnIfJobFailed,
 } from './job.ts';
-import type { AttemptEnding, Job, JobContext } from './job.ts';
+import type { JobAttemptEnding, Job, JobContext } from './job.ts';
 import { QueueMembership } from './queue-membership.ts';
 import { jobRunOptions, withJobRunOptions, workerSettings } from './queue-options.ts';
 import type {
-  AnyRunOptions,
+  AnyJobRunOptions,
   JobHandler,
   JobRunOptions,
   QueueOptions,
   QueueRunOptions,
   ResultRunOptions,
-  WorkerSettings,
+  QueueWorkerSettings,
 } from './queue-options.ts';
 import type { QueuesAdmin } from './queues-admin.ts';
 import { QueueSettingsWatch } from './settings-watch.ts';
-import { untilStartOffsets } from './start-offsets.ts';
+import { waitForQueueStartOffsets } from './start-offsets.ts';
 
 export interface QueueDeps extends LinkDeps {
   readonly clientId: string;
-  readonly figures: Figures;
+  readonly figures: ClientMetricCounters;
   readonly queues: Pick<QueuesAdmin, 'job'>;
   readonly tracing?: Tracing | undefined;
   readonly decoderOf?: DecoderOf | undefined;
@@ -70,9 +74,9 @@ const RELEASE: JobAction = { case: 'release', value: { delayMs: undefined, error
 
 /** Stands in for the deserializers of an unreadable job. Only `onFailed` gets that job, and its type allows undefined. */
 const UNREAD = { serialize: () => null, deserialize: () => undefined as never };
-const ACCEPTED: AttemptEnding = { action: ACCEPT_ACTION, given: undefined };
+const ACCEPTED: JobAttemptEnding = { action: ACCEPT_ACTION, given: undefined };
 
-const rejection = (error: unknown): AttemptEnding => ({
+const rejection = (error: unknown): JobAttemptEnding => ({
   action: { case: 'reject', value: { reason: truncatedErrorText(error) } },
   given: error,
 });
@@ -84,7 +88,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   /** Names this worker in `admin.queues.describe`. */
   readonly memberId: string;
   /** The validated options. `run` replaces them with a version that includes its own options. */
-  #settings: WorkerSettings;
+  #settings: QueueWorkerSettings;
   readonly #deps: QueueDeps;
   #feed: JobFeed;
   #membership: QueueMembership | undefined;
@@ -180,7 +184,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   /** The legacy call style, in which options such as `concurrency` are passed to `relevo.queue`. */
   run(handler: JobHandler<Key, Value>, options?: QueueRunOptions<Key, Value>): Promise<void>;
   async run(
-    first: AnyRunOptions<Key, Value> | JobHandler<Key, Value>,
+    first: AnyJobRunOptions<Key, Value> | JobHandler<Key, Value>,
     more: QueueRunOptions<Key, Value> = {},
   ): Promise<void> {
     const options = jobRunOptions(first, more);
@@ -245,9 +249,13 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const { metadata, ports } = queue.#deps;
     const { oldestMs, troubles } = queue.#monitor.state();
     const problems = [
-      ...waitProblems('unavailable', queue.#membership?.joining ?? queue.#feed.stall, ports.clock),
+      ...stalledOperationProblems(
+        'unavailable',
+        queue.#membership?.joining ?? queue.#feed.stall,
+        ports.clock,
+      ),
       // Queues need a controller. Without one, a worker may also be missing the jobs of new leaders.
-      ...waitProblems('unavailable', metadata.doubt, ports.clock),
+      ...stalledOperationProblems('unavailable', metadata.doubt, ports.clock),
       ...missingTopicProblems(queue.#settings.topics, metadata.view),
       ...troubles.map(handlerProblem),
     ];
@@ -295,7 +303,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     await this.#joined.promise;
     try {
       if (!this.#isClosing)
-        await untilStartOffsets(this.#settings, this.#deps, this.#stopStarting.signal);
+        await waitForQueueStartOffsets(this.#settings, this.#deps, this.#stopStarting.signal);
     } catch (error) {
       this.#starting = undefined;
       if (!this.#isClosing) throw error;
@@ -333,7 +341,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     // Also wait for the handlers to return: one may still use the client after acknowledging its
     // job.
     const work = Promise.all([this.#feed.stop(), ...(handlersMs === undefined ? [] : this.#loops)]);
-    await isDoneBefore(near, Promise.race([work, this.#closeTimedOut.promise]));
+    await isDoneBeforeAbort(near, Promise.race([work, this.#closeTimedOut.promise]));
     await this.#feed.leave();
     await this.#membership?.leave();
     this.#membership = undefined;
@@ -365,7 +373,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     bytes,
   }: StartedJob): DeliveredJob<Key, Value> | Promise<void> | undefined {
     if (this.#isClosing || held.ended !== undefined || held.isCancelled) {
-      held.origin.acknowledge(held, GIVE_BACK_ACTION);
+      held.origin.acknowledge(held, GIVE_BACK_JOB_ACTION);
       this.#feed.releaseSlot(held);
       return undefined;
     }
@@ -463,7 +471,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /** Returns how a job ends whose handler has returned this value. */
-  #successWith(returned: unknown): AttemptEnding {
+  #successWith(returned: unknown): JobAttemptEnding {
     const { result } = this.#context;
     if (result === undefined) return ACCEPTED;
     try {
@@ -479,7 +487,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #end(
     job: Job<Key, Value>,
     held: HeldJob,
-    ending: AttemptEnding,
+    ending: JobAttemptEnding,
     options: QueueRunOptions<Key, Value>,
   ): void {
     const { action } = ending;

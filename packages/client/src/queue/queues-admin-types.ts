@@ -1,7 +1,7 @@
 /** Arguments and results of `admin.queues`. */
 import type { Buffer } from 'node:buffer';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import type { ListedState } from '@relevo/domain/queue-headers';
+import type { ListableJobState } from '@relevo/domain/queue-headers';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { AdminCallOptions, TopicConfig } from '../admin-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
@@ -176,7 +176,7 @@ export interface QueuePeek extends AdminCallOptions {
   /** Default: all topics of the queue. */
   readonly topic?: string;
   /** Default: all unfinished jobs. A failed job is no longer listed once it is retried or redriven. */
-  readonly state?: ListedState | undefined;
+  readonly state?: ListableJobState | undefined;
   /** Continues a list: pass the last job of the page before. */
   readonly after?: JobReceipt | undefined;
   /** The most jobs to return, 1 to 1,000. Default: 10. */

@@ -3,7 +3,7 @@ import { RpcError } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
-import { LISTED_STATES } from '@relevo/domain/queue-headers';
+import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { GetJobRequest, QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
@@ -19,16 +19,16 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
-import { explainOldBroker } from '../admin-calls.ts';
-import { checkAdminCallOptions, checkConfig, configMap } from '../admin-options.ts';
+import { throwIfBrokerTooOld } from '../admin-calls.ts';
+import { checkAdminCallOptions, checkTopicConfigOption, configMap } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { checkGroupId, checkOffsetReset } from '../groups-admin-options.ts';
 import type { OffsetReset } from '../groups-admin-options.ts';
 import { GroupsAdmin } from '../groups-admin.ts';
-import type { Call, ListedGroups, ResetOffset } from '../groups-admin.ts';
+import type { GroupsAdminRpcCall, ListedGroups, ResetOffset } from '../groups-admin.ts';
 import { checkedRecordId } from '../producer/prepared-record.ts';
 import { bufferOf } from './job.ts';
-import { TIMEOUT_MS, withJobRecords } from './job-records.ts';
+import { JOB_READ_TIMEOUT_MS, withJobRecords } from './job-records.ts';
 import type { RecordsDeps } from './job-records.ts';
 import { withDeserializedResult } from './job-results.ts';
 import type {
@@ -63,14 +63,14 @@ const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 const POLL_MIN_MS = 1_000;
 
 export class QueuesAdmin {
-  readonly #call: Call;
+  readonly #call: GroupsAdminRpcCall;
   readonly #deps: RecordsDeps;
   readonly #groups: GroupsAdmin;
   /** The last warning of a cancellation. It is not logged twice in a row. */
   #lastWarning: string | undefined;
 
   /** Created by `Admin`. */
-  constructor(call: Call, deps: RecordsDeps) {
+  constructor(call: GroupsAdminRpcCall, deps: RecordsDeps) {
     this.#call = call;
     this.#deps = deps;
     this.#groups = new GroupsAdmin(call, {
@@ -113,7 +113,7 @@ export class QueuesAdmin {
     ...options
   }: QueueChange): Promise<readonly DescribedQueueSetting[]> {
     checkAdminCallOptions('call of queues.alter', options);
-    checkConfig('set', set);
+    checkTopicConfigOption('set', set);
     for (const name of checkedArray('unset', unset)) checkedString('a setting', name);
     const what = `changing the settings of queue "${checkGroupId(group)}"`;
     const request = { group, set: configMap(set), unset };
@@ -224,7 +224,7 @@ export class QueuesAdmin {
       : asked;
     const request = { group, topic, partition, offset, jobId: undefined };
     const copy = await this.#call(methods.retryJob, request, what, options).catch(
-      (error: unknown) => explainOldBroker(error, 'retry a job'),
+      (error: unknown) => throwIfBrokerTooOld(error, 'retry a job'),
     );
     return { topic, ...copy };
   }
@@ -257,7 +257,7 @@ export class QueuesAdmin {
     checkAdminCallOptions('call of queues.waitForJob', options, { result: true });
     checkFunction('onChange', onChange);
     const { clock, timers, random } = this.#deps.ports;
-    const { timeoutMs = TIMEOUT_MS, signal } = options;
+    const { timeoutMs = JOB_READ_TIMEOUT_MS, signal } = options;
     const startMs = clock.monotonicMs();
     const leftMs = (): number => timeoutMs - (clock.monotonicMs() - startMs);
     let seen = '';
@@ -291,7 +291,7 @@ export class QueuesAdmin {
     checkAdminCallOptions('call of queues.peek', options);
     checkedInteger('limit', limit, 1, 1000);
     if (only !== undefined) checkedString('topic', only);
-    if (state !== undefined) checkedChoice('state', state, LISTED_STATES);
+    if (state !== undefined) checkedChoice('state', state, LISTABLE_JOB_STATES);
     if (after !== undefined && askedJob(after).asked.jobId !== undefined)
       throw invalidArgument('after', 'a job with { topic, partition, offset }', after);
     const { partitions, settings } = await this.describe(group, options);

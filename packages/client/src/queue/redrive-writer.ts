@@ -13,8 +13,8 @@ import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { RelevoError, abortedError } from '@relevo/client-connection/errors';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { Figures } from '../figures.ts';
-import type { Call } from '../groups-admin.ts';
+import { ClientMetricCounters } from '../figures.ts';
+import type { GroupsAdminRpcCall } from '../groups-admin.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';
 import { RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
@@ -23,7 +23,7 @@ import { callCoordinator } from '../transactions/coordinator-call.ts';
 import { transactionOf } from '../transactions/transaction-calls.ts';
 import { Transactor } from '../transactions/transactor.ts';
 import type { TransactionRequest } from '../transactions/transactor.ts';
-import { TIMEOUT_MS } from './job-records.ts';
+import { JOB_READ_TIMEOUT_MS } from './job-records.ts';
 import type { RecordsDeps } from './job-records.ts';
 import type { JobReceipt } from './queues-admin-types.ts';
 
@@ -34,7 +34,7 @@ const BATCH_BYTES_DEFAULT = 1024 * 1024 + 12;
 const NO_MEMBER = { memberId: '', memberEpoch: -1 };
 
 type Bytes = Uint8Array | null;
-export type RedriveDeps = RecordsDeps & { readonly call: Call };
+export type RedriveDeps = RecordsDeps & { readonly call: GroupsAdminRpcCall };
 
 /** The next offset to read in a dead-letter topic. */
 interface Position extends JobReceipt {
@@ -55,7 +55,7 @@ export class RedriveWriter {
 
   constructor(
     queue: string,
-    { timeoutMs = TIMEOUT_MS, signal }: AdminCallOptions,
+    { timeoutMs = JOB_READ_TIMEOUT_MS, signal }: AdminCallOptions,
     deps: RedriveDeps,
   ) {
     this.#queue = queue;
@@ -75,7 +75,7 @@ export class RedriveWriter {
         timeoutMs: TRANSACTION_TIMEOUT_MS,
         producer,
       },
-      { ...deps, figures: new Figures() },
+      { ...deps, figures: new ClientMetricCounters() },
     );
   }
 

@@ -3,7 +3,7 @@ import type { Logger } from '@relevo/base/ports';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
 import type { JoinQueueResponse } from '@relevo/rpc/gen/client/queues';
-import type { WorkerSettings } from './queue-options.ts';
+import type { QueueWorkerSettings } from './queue-options.ts';
 
 /** The settings for which a joining worker stores another value than the broker's default. */
 const WORKER_DEFAULTS: Readonly<Record<string, string>> = {
@@ -27,7 +27,7 @@ export class QueueSettingsWatch {
 
   /** Takes note of a message on the worker's `Join` stream, and logs the warnings that are new. */
   onJoinResponse(
-    worker: WorkerSettings,
+    worker: QueueWorkerSettings,
     answer: Pick<JoinQueueResponse, 'settings' | 'warnings'>,
   ): void {
     const { group, topics, settings } = worker;
@@ -42,7 +42,7 @@ export class QueueSettingsWatch {
 
   /** Takes note of a job that has used up its attempts, and warns once if the queue's back-off lets that happen within seconds. */
   onAttemptsExhausted(
-    { group, settings }: WorkerSettings,
+    { group, settings }: QueueWorkerSettings,
     { attempt, record }: HeldJob,
     wallMs: number,
   ): void {
@@ -68,7 +68,7 @@ export class QueueSettingsWatch {
   }
 
   /** Logs how the stored settings differ from the worker's options, unless that is logged already. */
-  logDifferences({ group, settings, optionNames }: WorkerSettings): void {
+  logDifferences({ group, settings, optionNames }: QueueWorkerSettings): void {
     const found = this.#stored.flatMap(({ name, value, defaultValue }) => {
       const implied = settings.get(name) ?? WORKER_DEFAULTS[name] ?? defaultValue;
       const option = optionNames.get(name);

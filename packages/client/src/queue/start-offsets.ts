@@ -1,19 +1,19 @@
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
-import { TIMEOUT_MS } from './job-records.ts';
-import type { WorkerSettings } from './queue-options.ts';
+import { JOB_READ_TIMEOUT_MS } from './job-records.ts';
+import type { QueueWorkerSettings } from './queue-options.ts';
 
 /**
  * Polls until the queue has a start offset in every partition, so that no job sent afterwards is
  * skipped. Leaders set the start offsets when a worker connects, but do not notify the worker.
  */
-export function untilStartOffsets(
-  { group, topics }: WorkerSettings,
+export function waitForQueueStartOffsets(
+  { group, topics }: QueueWorkerSettings,
   { ports, metadata }: LinkDeps,
   signal: AbortSignal,
 ): Promise<void> {
-  const call = { what: `starting queue "${group}"`, timeoutMs: TIMEOUT_MS, signal };
+  const call = { what: `starting queue "${group}"`, timeoutMs: JOB_READ_TIMEOUT_MS, signal };
   return pollUntilDone(ports, { signal }, async () => {
     const { partitions } = await metadata.anyBroker.call(
       QueueAdminService.describeQueue,

@@ -6,7 +6,7 @@
  * One of those could have the same content as the lost one. So at such an offset, the receipt is
  * confirmed only if the whole batch is identical.
  */
-import { checkPosition, firstTimeline } from '@relevo/domain/timeline';
+import { checkTimelinePosition, firstTimeline } from '@relevo/domain/timeline';
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { VerdictWithMessage, ReplicaCopy } from './verdict.ts';
@@ -32,7 +32,7 @@ export function movedReceiptVerdict(
     copies.some(({ state }) => state === wanted);
   const topicId = topic?.topicId ?? '';
   const history = { topicId, timeline: timeline ?? firstTimeline(topicId) };
-  const checked = checkPosition(history, { id, partition, offset: offset + 1 });
+  const checked = checkTimelinePosition(history, { id, partition, offset: offset + 1 });
   if (has('identical') || local.verdict === 'unknown') return local;
   // The receipt has an unknown topic id. Treat it as another topic's only if this topic was never
   // failed over or restored. Otherwise it may be a former id that this topic no longer remembers.

@@ -2,7 +2,11 @@
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
 import { NONEXISTENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
-import { INVALID_TOKEN, formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
+import {
+  INVALID_RECEIPT_TOKEN_MESSAGE,
+  formatReceiptToken,
+  parseReceiptToken,
+} from '@relevo/record/receipt-token';
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptFinding, TopicDescription } from '@relevo/rpc/gen/client/admin';
@@ -216,6 +220,6 @@ const invalid = (token: string): ReceiptCheck => ({
   token,
   record: undefined,
   verdict: 'invalid',
-  message: token === '' ? NO_TOKEN : INVALID_TOKEN,
+  message: token === '' ? NO_TOKEN : INVALID_RECEIPT_TOKEN_MESSAGE,
   replicas: [],
 });

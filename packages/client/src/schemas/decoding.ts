@@ -3,23 +3,23 @@
  * registry; running it does not. Any error except `SchemaPending` means that the record is invalid.
  */
 import type { Buffer } from 'node:buffer';
-import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
-import type { Finding, Payload, SchemaSource } from '@relevo/schema/schema';
+import { SCHEMA_ID_HEADERS, stripSchemaIdPrefix, schemaIdOf } from '@relevo/schema/framing';
+import type { SchemaFinding, SchemaPayload, SchemaSource } from '@relevo/schema/schema';
 import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { SchemaPending } from './registry.ts';
 import type { SchemaRegistryClient } from './registry.ts';
 import { TOMBSTONE_HINT } from './topic.ts';
-import type { Fields, Topic, TopicPart } from './topic.ts';
+import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
 import { schemaWarnerOf } from './warnings.ts';
 
 /** Takes a raw record, and returns the function that decodes it. */
-export type DecoderOf<Decoded = Fields> = (
-  record: Fields<Buffer | null> & { readonly topic: string },
+export type DecoderOf<Decoded = SchemaEncodedFields> = (
+  record: SchemaEncodedFields<Buffer | null> & { readonly topic: string },
 ) => () => Decoded;
 
 type AnySchema = TypedSchema<never, unknown>;
-type Reader = (payload: Payload) => unknown;
+type Reader = (payload: SchemaPayload) => unknown;
 /** The schema that a record was written with: a registered one, the reader's own definition, or `PLAIN_JSON`. */
 type Writer = SchemaSource | SchemaDefinition;
 
@@ -28,12 +28,12 @@ const readers = new WeakMap<AnySchema, WeakMap<Writer, Reader>>();
 
 export function recordDecoder(
   topic: Topic,
-  record: Fields<Buffer | null>,
+  record: SchemaEncodedFields<Buffer | null>,
   registry: SchemaRegistryClient,
-): (() => Fields) & { readonly topic: Topic } {
-  const key = partDecoder(topic.key, record, registry, topic.name);
-  const value = partDecoder(topic.value, record, registry, topic.name);
-  const decode = (): Fields => ({
+): (() => SchemaEncodedFields) & { readonly topic: Topic } {
+  const key = keyOrValueDecoder(topic.key, record, registry, topic.name);
+  const value = keyOrValueDecoder(topic.value, record, registry, topic.name);
+  const decode = (): SchemaEncodedFields => ({
     key: key(),
     value: value(),
     headers: withoutSchemaIdHeaders(topic, record.headers),
@@ -43,9 +43,9 @@ export function recordDecoder(
 }
 
 /** Returns the decoder for a key or value. Without a registry, the data is assumed to be in the local schema. */
-export function partDecoder(
+export function keyOrValueDecoder(
   { name, subject, schema, serializer, isNullable }: TopicPart,
-  record: Fields<Buffer | null>,
+  record: SchemaEncodedFields<Buffer | null>,
   registry: SchemaRegistryClient | undefined,
   topic: string,
 ): () => unknown {
@@ -60,7 +60,7 @@ export function partDecoder(
   const id = schemaIdOf(bytes, header);
   if (id === undefined) {
     if (type !== 'JSON') return failing(`the ${name} has no schema id`);
-    const warn = (finding: Finding): void => schemaWarnerOf(topic, name)(finding);
+    const warn = (finding: SchemaFinding): void => schemaWarnerOf(topic, name)(finding);
     return () => readerOf(schema, PLAIN_JSON, warn)({ bytes, message: [] });
   }
   const writer =
@@ -68,14 +68,14 @@ export function partDecoder(
   if (writer === undefined) return failing(`the ${name} names schema ${id}, which does not exist`);
   if ('type' in writer && writer.type !== type)
     return failing(`the ${name} is ${writer.type} (schema ${id}), not ${type}`);
-  return () => readerOf(schema, writer)(payloadOf(type, bytes, header));
+  return () => readerOf(schema, writer)(stripSchemaIdPrefix(type, bytes, header));
 }
 
 /** Removes the schema id headers. They describe the encoded bytes, so they would be wrong if forwarded later. */
 export function withoutSchemaIdHeaders(
   { key, value }: Topic,
-  headers: Fields['headers'],
-): Fields['headers'] {
+  headers: SchemaEncodedFields['headers'],
+): SchemaEncodedFields['headers'] {
   if (headers.length === 0) return headers;
   return headers.filter(
     ([name]) =>
@@ -88,7 +88,11 @@ const failing = (message: string) => (): never => {
   throw new RelevoError('SERIALIZATION_FAILED', message);
 };
 
-function readerOf(schema: AnySchema, writer: Writer, warn?: (finding: Finding) => void): Reader {
+function readerOf(
+  schema: AnySchema,
+  writer: Writer,
+  warn?: (finding: SchemaFinding) => void,
+): Reader {
   const known = readers.get(schema)?.get(writer);
   if (known !== undefined) return known;
   const source = 'imports' in writer ? writer : { text: writer.text, imports: importsOf(writer) };

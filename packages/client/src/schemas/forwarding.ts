@@ -1,6 +1,6 @@
 /** Keeps a schema's transforms (such as zod's) from being applied again when a consumed value is produced. */
 import { Buffer } from 'node:buffer';
-import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import { SCHEMA_ID_HEADERS, stripSchemaIdPrefix, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart } from '@relevo/schema/framing';
 import {
   hasAmbiguousTransforms,
@@ -8,12 +8,14 @@ import {
   parseOriginOf,
 } from '@relevo/schema/json/parse-origins';
 import type { ParseOrigin } from '@relevo/schema/json/parse-origins';
-import type { Payload } from '@relevo/schema/schema';
-import type { Fields, Topic, TopicPart } from './topic.ts';
+import type { SchemaPayload } from '@relevo/schema/schema';
+import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
 import { schemaWarnerOf } from './warnings.ts';
 
 /** A consumed key and value, each before and after its schema's transforms (such as zod's `.transform()`) ran. */
-export type Readings = { readonly [Part in RecordPart]?: ParseOrigin | undefined } & {
+export type SchemaTransformReadings = {
+  readonly [Part in RecordPart]?: ParseOrigin | undefined;
+} & {
   /** True if the application's code has returned the value to produce; false if the consumed value is just copied. */
   readonly isRemade?: boolean;
   /** Whether user code sets the output field at `path` to the same value whatever the input record is. */
@@ -23,9 +25,9 @@ export type Readings = { readonly [Part in RecordPart]?: ParseOrigin | undefined
 /** Finds out how schema transforms have changed a record's key and value. Returns undefined if they have not. */
 export function appliedTransformsOf(
   topic: Topic,
-  record: Fields<Uint8Array | null>,
-  decoded: Omit<Fields, 'headers'>,
-): Readings | undefined {
+  record: SchemaEncodedFields<Uint8Array | null>,
+  decoded: Omit<SchemaEncodedFields, 'headers'>,
+): SchemaTransformReadings | undefined {
   const key = partReading(topic.key, record, decoded.key);
   const value = partReading(topic.value, record, decoded.value);
   return key || value ? { key, value } : undefined;
@@ -33,14 +35,14 @@ export function appliedTransformsOf(
 
 function partReading(
   { name, schema }: TopicPart,
-  { [name]: bytes, headers }: Fields<Uint8Array | null>,
+  { [name]: bytes, headers }: SchemaEncodedFields<Uint8Array | null>,
   output: unknown,
 ): ParseOrigin | undefined {
   if (schema?.inputOf === undefined || bytes === null) return undefined;
   if (typeof output === 'object') return parseOriginOf(output);
   const header = headers.findLast(([each]) => each === SCHEMA_ID_HEADERS[name])?.[1] ?? undefined;
   const isPlain = schemaIdOf(bytes, header) === undefined;
-  const json = isPlain ? bytes : payloadOf('JSON', bytes, header).bytes;
+  const json = isPlain ? bytes : stripSchemaIdPrefix('JSON', bytes, header).bytes;
   return noteParseOrigin(output, JSON.parse(Buffer.from(json).toString()));
 }
 
@@ -52,7 +54,7 @@ export function valueToEncode(
   part: TopicPart,
   data: unknown,
   { name: topic, takes }: Topic,
-  read: Readings | undefined,
+  read: SchemaTransformReadings | undefined,
 ): unknown {
   const { name, schema } = part;
   const reading = read?.[name];
@@ -96,7 +98,7 @@ export function warnOfDoubleTransform(
   { name, takes }: Topic,
   part: TopicPart,
   data: unknown,
-  payload: Payload,
+  payload: SchemaPayload,
 ): void {
   const isDecided = part.name === 'key' ? takes === 'input' : takes !== undefined;
   if (isDecided || !hasAmbiguousTransforms() || warned.has(part)) return;

@@ -1,24 +1,24 @@
 /** Canonical key encoding, which gives equal keys equal bytes. The registry says whether a topic uses it. */
 import { Buffer } from 'node:buffer';
-import type { FieldInput } from '@relevo/record/batch-builder';
-import { framed } from '@relevo/schema/framing';
+import type { RecordFieldInput } from '@relevo/record/batch-builder';
+import { withSchemaIdPrefix } from '@relevo/schema/framing';
 import {
-  CANONICAL_KEYS,
+  CANONICAL_KEYS_METADATA,
   hasCanonicalKeys,
   jsonKeyWriter,
-  sourceOf,
+  jsonSchemaSourceOf,
   withSortedMaps,
 } from '@relevo/schema/key-form';
-import type { Payload, SchemaSource } from '@relevo/schema/schema';
+import type { SchemaPayload, SchemaSource } from '@relevo/schema/schema';
 import type { TypedSchema } from '@relevo/schema/typed-schema';
 import { undefinedIfNotFound } from './schemas-admin.ts';
 import type { SchemaQuery, SchemasAdmin } from './schemas-admin.ts';
 import type { Topic } from './topic.ts';
 
-export interface Keyed {
-  key: FieldInput;
+export interface KeyedRecordInput {
+  key: RecordFieldInput;
   /** The key, encoded with its properties in a fixed order. It replaces `key` if the topic uses canonical keys. */
-  canonicalKey?: Payload | undefined;
+  canonicalKey?: SchemaPayload | undefined;
 }
 
 type AnySchema = TypedSchema<never, unknown>;
@@ -46,16 +46,16 @@ export async function firstKeySchemaMetadata(
   { keyForm, schemaIdIn }: { readonly keyForm?: unknown; readonly schemaIdIn?: unknown },
   isEmpty: () => boolean | Promise<boolean>,
 ): Promise<string> {
-  if (keyForm !== undefined) return keyForm === 'canonical' ? CANONICAL_KEYS : '';
+  if (keyForm !== undefined) return keyForm === 'canonical' ? CANONICAL_KEYS_METADATA : '';
   const deleted = await undefinedIfNotFound(schemas.get({ ...query, deleted: true }));
   if (deleted !== undefined) return deleted.metadata;
   // With the schema id in a header, keys keep the bytes that they had before the topic got a
   // schema. Reordering their properties would change their partitions, so do it only for an empty
   // topic.
-  return schemaIdIn === 'payload' || (await isEmpty()) ? CANONICAL_KEYS : '';
+  return schemaIdIn === 'payload' || (await isEmpty()) ? CANONICAL_KEYS_METADATA : '';
 }
 
-export function canonicalKeyOf(schema: AnySchema, key: never): Payload | undefined {
+export function canonicalKeyOf(schema: AnySchema, key: never): SchemaPayload | undefined {
   if (!hasAmbiguousKeyEncoding(schema)) return undefined;
   return schema.encode(schema.hasMaps ? withSortedMaps(key) : key);
 }
@@ -65,7 +65,7 @@ export function keyCanonicalizerOf(
   { schemaIdIn, keyForm }: Topic,
   registered: SchemaSource & { readonly type: string; readonly metadata: string },
   warn?: () => void,
-): (record: Keyed) => void {
+): (record: KeyedRecordInput) => void {
   const isCanonical = hasCanonicalKeys(registered.metadata);
   const ordered = registered.type === 'JSON' ? jsonKeyWriter(registered) : undefined;
   let mayWarn = keyForm !== 'as-sent';
@@ -74,7 +74,7 @@ export function keyCanonicalizerOf(
     if (canonicalKey === undefined || !(isCanonical || mayWarn)) return;
     record.canonicalKey = undefined;
     const payload = ordered?.(canonicalKey) ?? canonicalKey;
-    const bytes = schemaIdIn === 'payload' ? framed(0, payload) : payload.bytes;
+    const bytes = schemaIdIn === 'payload' ? withSchemaIdPrefix(0, payload) : payload.bytes;
     if (isCanonical) record.key = bytes;
     else if (!Buffer.from(record.key ?? '').equals(bytes)) {
       mayWarn = false;
@@ -84,12 +84,16 @@ export function keyCanonicalizerOf(
 }
 
 /** Encodes the key as a new topic would, with properties in a fixed order. For tests without a schema registry. */
-export function withCanonicalKey<Encoded extends Keyed & { readonly definition: Topic }>(
+export function withCanonicalKey<Encoded extends KeyedRecordInput & { readonly definition: Topic }>(
   record: Encoded,
 ): Encoded {
   const { definition: topic, canonicalKey } = record;
   if (!topic.key.schema || !canonicalKey || topic.keyForm === 'as-sent') return record;
   const { schemaType: type, definition } = topic.key.schema;
-  keyCanonicalizerOf(topic, { ...sourceOf(definition), type, metadata: CANONICAL_KEYS })(record);
+  keyCanonicalizerOf(topic, {
+    ...jsonSchemaSourceOf(definition),
+    type,
+    metadata: CANONICAL_KEYS_METADATA,
+  })(record);
   return record;
 }

@@ -1,8 +1,8 @@
 /** What one client knows of the registry: the ids of its own schemas, and the schemas that records were written with. */
 import { assert } from '@relevo/base/assert';
-import { contextOf, qualifiedSubject } from '@relevo/domain/schema-contexts';
-import type { FieldInput } from '@relevo/record/batch-builder';
-import { SCHEMA_ID_HEADERS, encodeFrameHeader } from '@relevo/schema/framing';
+import { schemaContextOfSubject, qualifiedSubject } from '@relevo/domain/schema-contexts';
+import type { RecordFieldInput } from '@relevo/record/batch-builder';
+import { SCHEMA_ID_HEADERS, encodeSchemaIdPrefix } from '@relevo/schema/framing';
 import type { SchemaId } from '@relevo/schema/framing';
 import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
@@ -12,10 +12,10 @@ import type { Metadata } from '@relevo/client-connection/metadata';
 import { AdminCalls } from '../admin-calls.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding, keyCanonicalizerOf } from './keys.ts';
-import type { Keyed } from './keys.ts';
+import type { KeyedRecordInput } from './keys.ts';
 import { SchemasAdmin, undefinedIfNotFound } from './schemas-admin.ts';
 import type { RegisteredSchema, SchemaQuery, SubjectVersion } from './schemas-admin.ts';
-import type { Fields, Topic, TopicPart } from './topic.ts';
+import type { SchemaEncodedFields, Topic, TopicPart } from './topic.ts';
 
 export interface SchemaRegistryClientDeps {
   readonly ports: ClientPorts;
@@ -68,7 +68,10 @@ export class SchemaRegistryClient {
   }
 
   /** Fills the schema ids into an encoded record. Returns false if they are not known yet; call `register` then. */
-  writeIds(record: Fields<FieldInput> & Keyed, topic: Topic): boolean {
+  writeIds(
+    record: SchemaEncodedFields<RecordFieldInput> & KeyedRecordInput,
+    topic: Topic,
+  ): boolean {
     if (record.canonicalKey !== undefined) this.#currentCache().keyForms.get(topic)?.(record);
     return this.#writeId(record, topic, topic.key) && this.#writeId(record, topic, topic.value);
   }
@@ -113,7 +116,10 @@ export class SchemaRegistryClient {
         const warn = (): void => this.#deps.ports.logger.warn(AS_SENT, { topic: topic.name });
         keyForms.set(topic, keyCanonicalizerOf(topic, registered, warn));
       }
-      ids.set(part, encodeFrameHeader(topic.schemaIdIn === 'header' ? found.guid : found.id, []));
+      ids.set(
+        part,
+        encodeSchemaIdPrefix(topic.schemaIdIn === 'header' ? found.guid : found.id, []),
+      );
     }
   }
 
@@ -171,7 +177,7 @@ export class SchemaRegistryClient {
     ): Promise<SubjectVersion> => {
       const references = [];
       for (const { definition, ...reference } of needed) {
-        const target = qualifiedSubject(contextOf(subject), reference.subject);
+        const target = qualifiedSubject(schemaContextOfSubject(subject), reference.subject);
         const key = `${target}\n${definition.text}`;
         const found = versions.get(key) ?? (await find(target, definition));
         versions.set(key, found);
@@ -182,7 +188,11 @@ export class SchemaRegistryClient {
     return find;
   }
 
-  #writeId(record: Fields<FieldInput>, { schemaIdIn }: Topic, part: TopicPart): boolean {
+  #writeId(
+    record: SchemaEncodedFields<RecordFieldInput>,
+    { schemaIdIn }: Topic,
+    part: TopicPart,
+  ): boolean {
     if (part.schema === undefined || record[part.name] === null) return true;
     const id = this.#currentCache().ids.get(part);
     if (id === undefined) return false;
@@ -206,7 +216,7 @@ export class SchemaRegistryClient {
 class SchemaCache {
   readonly clusterId: string;
   readonly ids = new WeakMap<TopicPart, Uint8Array>();
-  readonly keyForms = new WeakMap<Topic, (record: Keyed) => void>();
+  readonly keyForms = new WeakMap<Topic, (record: KeyedRecordInput) => void>();
   /** Caches the schemas of consumed records. If an id was not found, its entry is the monotonic time to ask again. */
   readonly writers = new Map<string, RegisteredSchema | number>();
 

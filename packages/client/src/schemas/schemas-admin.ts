@@ -13,11 +13,11 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { explainOldBroker } from '../admin-calls.ts';
+import { throwIfBrokerTooOld } from '../admin-calls.ts';
 import type { AdminCalls } from '../admin-calls.ts';
 import { checkAdminCallOptions, checkTopicName } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
-import type { Call } from '../groups-admin.ts';
+import type { GroupsAdminRpcCall } from '../groups-admin.ts';
 
 export type SubjectSummary = wire.SubjectSummary;
 export type SubjectVersion = wire.SubjectVersion;
@@ -187,7 +187,7 @@ export class SchemasAdmin {
     return { version: await exact, isRenewable: false };
   }
 
-  readonly #read: Call = (...args) => this.#calls.read(...args).catch(explain);
+  readonly #read: GroupsAdminRpcCall = (...args) => this.#calls.read(...args).catch(explain);
 }
 
 export const undefinedIfNotFound = <Found>(call: Promise<Found>): Promise<Found | undefined> =>
@@ -202,7 +202,7 @@ const isDefinition = (schema: wire.NewSchema): boolean =>
   isDerived(schema.text) &&
   !(schema.id || schema.version || schema.metadata || schema.ruleSet || schema.references[0]);
 
-const explain = (error: unknown): never => explainOldBroker(error, 'keep schemas');
+const explain = (error: unknown): never => throwIfBrokerTooOld(error, 'keep schemas');
 
 /** Builds a gRPC request from the options. Each option must have the name and type of one of its fields. */
 function checked<Request extends object>(

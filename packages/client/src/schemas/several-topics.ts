@@ -19,7 +19,7 @@ export type JobOf<From extends Topic> = From extends unknown
   : never;
 
 /** `unknown` if `From` is a union, else `never`. It restricts an overload to calls with several topics. */
-export type IfSeveral<From, All = From> = From extends unknown
+export type IfSeveralTopics<From, All = From> = From extends unknown
   ? [All] extends [From]
     ? never
     : unknown

@@ -137,7 +137,7 @@ type TypesOf<Format> = Format extends {
 type Tombstone<IsAllowed> = IsAllowed extends true ? null : never;
 
 /** The parts of a record that a topic's schemas encode and decode. */
-export interface Fields<Data = unknown> {
+export interface SchemaEncodedFields<Data = unknown> {
   readonly key: Data;
   readonly value: Data;
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];

@@ -40,7 +40,7 @@ export interface ConnectionSecurity {
   readonly sasl?: SaslOptions | undefined;
 }
 
-export function checkedSecurity({ tls, ssl, sasl }: SecurityOptions): ConnectionSecurity {
+export function checkedConnectionSecurity({ tls, ssl, sasl }: SecurityOptions): ConnectionSecurity {
   demand(
     tls === undefined || ssl === undefined,
     'tls and ssl are two names for one option: give only one of them',

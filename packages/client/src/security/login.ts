@@ -3,7 +3,13 @@ import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Ports } from '@relevo/base/ports';
-import { ITERATIONS_MAX, ITERATIONS_MIN, hashOf, scramKeys, xor } from '@relevo/base/scram';
+import {
+  ITERATIONS_MAX,
+  SCRAM_ITERATIONS_MIN,
+  scramHashNameOf,
+  scramKeys,
+  xor,
+} from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { AuthenticateResponse } from '@relevo/rpc/gen/client/security';
@@ -91,14 +97,14 @@ function scram(
   { cryptography, random }: LoginPorts,
   onEnd: () => void,
 ): Promise<string> {
-  const hash = hashOf(mechanism);
+  const hash = scramHashNameOf(mechanism);
   const ours = base64(random.bytes(18));
   const first = `n=${username.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${ours}`;
   let expected: string | undefined;
   const prove = async (challenge: string): Promise<string> => {
     const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(challenge) ?? [];
     const iterations = Number(count);
-    if (!nonce.startsWith(ours) || iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX)
+    if (!nonce.startsWith(ours) || iterations < SCRAM_ITERATIONS_MIN || iterations > ITERATIONS_MAX)
       throw new Error('its challenge is invalid');
     const keys = scramKeys(
       cryptography,

@@ -2,7 +2,12 @@
 import { Buffer } from 'node:buffer';
 import { aclKey } from '@relevo/base/rights';
 import type { Acl, DeadLetterRight, Right } from '@relevo/base/rights';
-import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
+import {
+  SCRAM_ITERATIONS_MIN,
+  SALT_BYTES,
+  SCRAM_MECHANISMS,
+  scramHashNameOf,
+} from '@relevo/base/scram';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import {
   SecurityService,
@@ -28,7 +33,7 @@ import { readAuditLog } from './audit-log.ts';
 import type { AuditDeps, AuditQuery } from './audit-log.ts';
 import { suggestRights } from './suggestions.ts';
 import type { Suggestions } from './suggestions.ts';
-import { TASK_NAMES, rightsForTasks } from './tasks.ts';
+import { ACL_TASK_NAMES, rightsForTasks } from './tasks.ts';
 import type { NeededRight, RightPattern, Tasks } from './tasks.ts';
 
 export interface Grant extends Tasks, AdminCallOptions {
@@ -122,13 +127,18 @@ export class SecurityAdmin {
     const { cryptography, random } = this.#calls.ports;
     const user = checkedString('user', options.user);
     const hashes = SCRAM_MECHANISMS.map(async (mechanism) => {
-      const [salt, iterations] = [random.bytes(SALT_BYTES), ITERATIONS_MIN];
+      const [salt, iterations] = [random.bytes(SALT_BYTES), SCRAM_ITERATIONS_MIN];
       return {
         user,
         mechanism,
         salt,
         iterations,
-        saltedPassword: await cryptography.pbkdf2(hashOf(mechanism), password, salt, iterations),
+        saltedPassword: await cryptography.pbkdf2(
+          scramHashNameOf(mechanism),
+          password,
+          salt,
+          iterations,
+        ),
       };
     });
     await this.#alter({ setPasswords: await Promise.all(hashes) }, options);
@@ -186,7 +196,7 @@ export class SecurityAdmin {
    * `orders.*`, it tests only one matching name.
    */
   async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
-    checkOptionNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
+    checkOptionNames('call of security.why', options, { ...ACL_TASK_NAMES, ...QUESTION });
     const needed = rightsForTasks(options);
     // The rights `read` and `write` imply `describe`, but a deny rule can still take it away. So
     // check `describe` too, and report it only in that case.
@@ -368,7 +378,13 @@ export class SecurityAdmin {
 }
 
 function rulesOf(grant: Grant, deny: boolean): Acl[] {
-  checkOptionNames('grant', grant, { user: true, role: true, host: true, ...TASK_NAMES, ...CALL });
+  checkOptionNames('grant', grant, {
+    user: true,
+    role: true,
+    host: true,
+    ...ACL_TASK_NAMES,
+    ...CALL,
+  });
   const { user, role, host = '*' } = grant;
   if ((user === undefined) === (role === undefined))
     throw new RelevoError('INVALID_ARGUMENT', 'give either user or role');

@@ -3,16 +3,16 @@
  * of denying them.
  */
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
+import { ANONYMOUS_NAME, aclCoversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import {
   CLIENT_ID_PLACEHOLDER,
   fillFilterPlaceholders,
-  validateMqttRule,
-  isPlaceholder,
+  validateMqttAcl,
+  isMqttAclPlaceholder,
 } from '@relevo/domain/mqtt-rules';
-import { stableIdPrefixOf } from '../processor/processor-id.ts';
+import { transactionalIdPrefixOf } from '../processor/processor-id.ts';
 import type { RightPattern } from './tasks.ts';
 
 export interface Suggestions {
@@ -117,8 +117,8 @@ const isExact = (name: string): boolean =>
 
 const fitsMqttRule = (right: Right): boolean =>
   right.type !== 'mqttTopic' ||
-  (validateMqttRule({ ...right, prefixed: false }) === undefined &&
-    !right.name.split('/').some(isPlaceholder));
+  (validateMqttAcl({ ...right, prefixed: false }) === undefined &&
+    !right.name.split('/').some(isMqttAclPlaceholder));
 
 function patternOf(right: Right, user: string, clientId: string): RightPattern {
   if (right.type === 'mqttTopic' && clientId !== user) {
@@ -132,7 +132,7 @@ function patternOf(right: Right, user: string, clientId: string): RightPattern {
   const ofProducer = `${clientId}-`;
   const isRandom =
     right.name.startsWith(ofProducer) && UUID.test(right.name.slice(ofProducer.length));
-  const prefix = isRandom ? ofProducer : stableIdPrefixOf(right.name);
+  const prefix = isRandom ? ofProducer : transactionalIdPrefixOf(right.name);
   return { ...right, name: prefix ?? right.name, prefixed: prefix !== undefined };
 }
 
@@ -145,7 +145,7 @@ const withoutImplied = (rights: readonly RightPattern[]): RightPattern[] =>
     (right) =>
       !rights.some(
         ({ action }) =>
-          action !== right.action && coversAction({ action, deny: false }, right.action),
+          action !== right.action && aclCoversAction({ action, deny: false }, right.action),
       ),
   );
 

@@ -1,7 +1,7 @@
 /** Maps high-level "tasks", such as `produce` or `consume`, to the ACL rights that they need. */
-import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
+import { ACL_ACTIONS, ACL_CLUSTER_RESOURCE_NAME, ACL_RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
-import { validateMqttRule } from '@relevo/domain/mqtt-rules';
+import { validateMqttAcl } from '@relevo/domain/mqtt-rules';
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkOptionNames,
@@ -93,7 +93,7 @@ const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[
 };
 
 const TASKS = Object.keys(RIGHTS) as Task[];
-export const TASK_NAMES = Object.fromEntries(
+export const ACL_TASK_NAMES = Object.fromEntries(
   [...TASKS, 'rights'].map((task) => [task, true]),
 ) as OptionNames<Tasks>;
 
@@ -107,14 +107,14 @@ export function rightsForTasks(tasks: Tasks): NeededRight[] {
           action,
           type,
           ...pattern,
-          ...(type === 'cluster' && { name: CLUSTER_NAME }),
+          ...(type === 'cluster' && { name: ACL_CLUSTER_RESOURCE_NAME }),
         })),
       ),
     ),
   );
   const rights = [...ofTasks, ...checkedArray('rights', tasks.rights ?? []).map(single)];
   for (const right of rights) {
-    const problem = right.type === 'mqttTopic' ? validateMqttRule(right) : undefined;
+    const problem = right.type === 'mqttTopic' ? validateMqttAcl(right) : undefined;
     if (problem !== undefined) throw new RelevoError('INVALID_ARGUMENT', problem);
   }
   if (rights.length > 0) return rights;
@@ -125,8 +125,8 @@ function single(right: RightPattern): NeededRight {
   checkOptionNames('right', right, { action: true, type: true, name: true, prefixed: true });
   return {
     task: 'rights',
-    action: checkedChoice('action', right.action, ACTIONS),
-    type: checkedChoice('type', right.type, RESOURCE_TYPES),
+    action: checkedChoice('action', right.action, ACL_ACTIONS),
+    type: checkedChoice('type', right.type, ACL_RESOURCE_TYPES),
     name: checkedString('name', right.name),
     prefixed: checkedBoolean('prefixed', right.prefixed ?? false),
   };

@@ -20,7 +20,7 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { SendHandle } from '../producer/producer-batch.ts';
 import { extractTraceContext, withTraceContext, withoutTraceContext } from './trace-headers.ts';
-import type { RecordSpan, TracedRecord, Tracing, Work } from './tracing.ts';
+import type { RecordSpan, TracedRecord, Tracing, TracedWork } from './tracing.ts';
 
 const GROUP = 'messaging.consumer.group.name';
 
@@ -79,17 +79,17 @@ export class OpenTelemetry implements Tracing {
   handle<Result>(
     group: string,
     records: readonly TracedRecord[],
-    work: Work<Result>,
+    work: TracedWork<Result>,
   ): Promise<Result> {
     // Use the root context: the active one may be that of unrelated code that triggered this fetch.
     return runIn(this.#process(records, ROOT_CONTEXT, { [GROUP]: group }), ROOT_CONTEXT, work);
   }
 
-  process<Result>(records: readonly TracedRecord[], work: Work<Result>): Promise<Result> {
+  process<Result>(records: readonly TracedRecord[], work: TracedWork<Result>): Promise<Result> {
     return runIn(this.#process(records, context.active(), {}), context.active(), work);
   }
 
-  transaction<Result>(work: Work<Result>): Promise<Result> {
+  transaction<Result>(work: TracedWork<Result>): Promise<Result> {
     const parent = context.active();
     return runIn(startSpan('transaction', { attributes: this.#common }, parent), parent, work);
   }
@@ -141,7 +141,11 @@ const withSpan = (headers: PreparedRecord['headers'], span: Span): PreparedRecor
     ? withTraceContext(headers, span.spanContext())
     : withoutTraceContext(headers);
 
-async function runIn<Result>(span: Span, parent: Context, work: Work<Result>): Promise<Result> {
+async function runIn<Result>(
+  span: Span,
+  parent: Context,
+  work: TracedWork<Result>,
+): Promise<Result> {
   try {
     return await context.with(trace.setSpan(parent, span), work);
   } catch (error) {

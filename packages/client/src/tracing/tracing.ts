@@ -8,7 +8,7 @@ export interface TracedRecord extends TopicPartition {
   readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
 }
 
-export type Work<Result> = () => Result | PromiseLike<Result>;
+export type TracedWork<Result> = () => Result | PromiseLike<Result>;
 
 /** The span of a consumed record. It is the parent of the spans of that record's outputs. */
 export interface RecordSpan extends RecordTracing {
@@ -26,9 +26,9 @@ export interface Tracing extends RecordTracing {
   handle<Result>(
     group: string,
     records: readonly TracedRecord[],
-    work: Work<Result>,
+    work: TracedWork<Result>,
   ): Promise<Result>;
   /** Implements `Relevo.traced`: runs `work` in a new span for these records, within the caller's trace context. */
-  process<Result>(records: readonly TracedRecord[], work: Work<Result>): Promise<Result>;
-  transaction<Result>(work: Work<Result>): Promise<Result>;
+  process<Result>(records: readonly TracedRecord[], work: TracedWork<Result>): Promise<Result>;
+  transaction<Result>(work: TracedWork<Result>): Promise<Result>;
 }

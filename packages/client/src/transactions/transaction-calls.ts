@@ -2,12 +2,12 @@
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { GroupConsumer } from '../group/group-consumer.ts';
-import type { AccumulatorDeps, WriterWait } from '../producer/accumulator.ts';
+import type { AccumulatorDeps, ProducerTopicWait } from '../producer/accumulator.ts';
 import type { AnyRecord, PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
 import type { Producers } from '../producer/producers.ts';
-import { isReadonlyArray, prepareAll } from '../producer/send-all.ts';
+import { isReadonlyArray, prepareAllRecords } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
   checkTransaction,
@@ -58,7 +58,7 @@ export class ProducerTransactions<Key, Value> {
     return this.#transactor?.bufferedBytes ?? 0;
   }
 
-  waits(): readonly WriterWait[] {
+  waits(): readonly ProducerTopicWait[] {
     return this.#transactor?.waits() ?? [];
   }
 
@@ -128,7 +128,7 @@ export function transactionOf<Key, Value>(
   const start = (input: Input | readonly Input[]): Promise<Receipt | Receipt[]> => {
     try {
       return isReadonlyArray(input)
-        ? Promise.all(prepareAll(input, prepare).map(add))
+        ? Promise.all(prepareAllRecords(input, prepare).map(add))
         : add(prepare(input));
     } catch (thrown) {
       const error = toRelevoError('sending a record', thrown);

@@ -11,7 +11,7 @@ import { RelevoError, abortedError, closedError } from '@relevo/client-connectio
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { deferred, isDoneWithin, onAbort } from '@relevo/client-connection/waiting';
 import { Accumulator } from '../producer/accumulator.ts';
-import type { AccumulatorDeps, WriterWait } from '../producer/accumulator.ts';
+import type { AccumulatorDeps, ProducerTopicWait } from '../producer/accumulator.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import { sendOffsets } from './send-offsets.ts';
 import type { TransactionOffsets } from './send-offsets.ts';
@@ -87,7 +87,7 @@ export class Transactor {
   }
 
   /** For health checks: the call that the coordinator has not answered, if any. */
-  waits(): readonly WriterWait[] {
+  waits(): readonly ProducerTopicWait[] {
     return this.#session.waits();
   }
 

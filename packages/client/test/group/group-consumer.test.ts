@@ -1,4 +1,4 @@
-import { GROUPS_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
+import { GROUPS_TOPIC, coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import { CoordinatorLink } from '#compiled/group/coordinator-link';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { groupScenario, outcomeOf, upTo } from './group-world.ts';
@@ -196,7 +196,8 @@ describe('consumers of a group', () => {
         await scene.write(0, 40);
         await scene.untilRead(40);
         const { partitions } = await scene.admin.admin.describeTopic(GROUPS_TOPIC);
-        const { leader = 0 } = partitions[groupPartition('billing', partitions.length)] ?? {};
+        const { leader = 0 } =
+          partitions[coordinatorPartitionOfGroup('billing', partitions.length)] ?? {};
         await scene.cluster.process(leader).kill({ unsynced: 'keep' });
         const [a] = instances;
         await a?.consumer.commit();

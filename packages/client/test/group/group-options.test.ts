@@ -1,5 +1,5 @@
-import { checkOffsets, groupSettings } from '../../src/group/group-options.ts';
-import { runSettings } from '../../src/group/run-options.ts';
+import { checkOffsetsToCommit, groupSettings } from '../../src/group/group-options.ts';
+import { consumerRunSettings } from '../../src/group/run-options.ts';
 import { describe, expect, test } from 'vitest';
 
 /** Wrong input comes from JavaScript, without types. */
@@ -49,12 +49,16 @@ describe('options of run', () => {
     [{ handler, retry: { retries: 3 } }, 'no option "retries"'],
     [{ handler, deadLetterTopic: 'orders' }, 'its own dead letters'],
   ])('%j is refused', (options, message) => {
-    expect(() => runSettings(options as never, (topic) => topic === 'orders')).toThrow(message);
+    expect(() => consumerRunSettings(options as never, (topic) => topic === 'orders')).toThrow(
+      message,
+    );
   });
 });
 
 test('a record cannot be committed by mistake, which would repeat it', () => {
   const record = { topic: 'orders', partition: 0, offset: 4, value: 'x', key: null };
-  expect(() => checkOffsets([record])).toThrow('offset: record.offset + 1');
-  expect(() => checkOffsets([{ topic: 'orders', partition: 0, offset: -1 }])).toThrow('offset');
+  expect(() => checkOffsetsToCommit([record])).toThrow('offset: record.offset + 1');
+  expect(() => checkOffsetsToCommit([{ topic: 'orders', partition: 0, offset: -1 }])).toThrow(
+    'offset',
+  );
 });

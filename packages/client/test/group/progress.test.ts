@@ -1,11 +1,11 @@
-import { LaneScheduler } from '../../src/group/lane-scheduler.ts';
-import { Progress } from '../../src/group/progress.ts';
+import { HandlerLaneScheduler } from '../../src/group/lane-scheduler.ts';
+import { PartitionProcessingProgress } from '../../src/group/progress.ts';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 describe('the offset to commit', () => {
   test('is the position when everything is finished', () => {
-    const progress = new Progress();
+    const progress = new PartitionProcessingProgress();
     const end = { offset: 8, leaderEpoch: 2 };
     expect(progress.reached(end)).toEqual(end);
     progress.finish(progress.open(7, 2));
@@ -15,7 +15,7 @@ describe('the offset to commit', () => {
   test('never passes a record that is not finished, in whatever order they finish', () => {
     fc.assert(
       fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4, 5, 6, 7], { minLength: 0 }), (order) => {
-        const progress = new Progress();
+        const progress = new PartitionProcessingProgress();
         const records = [0, 1, 2, 3, 4, 5, 6, 7].map((offset) => progress.open(offset, 0));
         for (const index of order) {
           const record = records[index];
@@ -29,7 +29,7 @@ describe('the offset to commit', () => {
   });
 
   test('has the leader epoch of the record before it', () => {
-    const progress = new Progress();
+    const progress = new PartitionProcessingProgress();
     const first = progress.open(10, 3);
     const second = progress.open(11, 3);
     progress.open(12, 4);
@@ -42,7 +42,7 @@ describe('the offset to commit', () => {
   });
 
   test('is the new position after a seek', () => {
-    const progress = new Progress();
+    const progress = new PartitionProcessingProgress();
     const old = progress.open(5, 0);
     progress.drop();
     progress.finish(old);
@@ -56,7 +56,7 @@ describe('the offset to commit', () => {
 
 describe('lanes', () => {
   test('work on one item of a lane at a time, in order, and on all lanes', () => {
-    const lanes = new LaneScheduler<string>();
+    const lanes = new HandlerLaneScheduler<string>();
     for (const item of ['a1', 'a2', 'b1', 'a3']) lanes.add(item.slice(0, 1), item);
     const first = lanes.next(1);
     const second = lanes.next(1);
@@ -67,7 +67,7 @@ describe('lanes', () => {
   });
 
   test('are forgotten when they are empty', () => {
-    const lanes = new LaneScheduler<number>();
+    const lanes = new HandlerLaneScheduler<number>();
     for (const item of [1, 2]) {
       lanes.add('a', item);
       const work = lanes.next(1);

@@ -2,7 +2,7 @@
 import type { Ports } from '@relevo/base/ports';
 import { Relevo, serializers } from '@relevo/client';
 import type { Job, Queue, QueueOptions, Receipt } from '@relevo/client';
-import type { StartOptions } from '@relevo/server/node-types';
+import type { NodeStartOptions } from '@relevo/server/node-types';
 import type { Authorizer } from '@relevo/services/core/access';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
@@ -124,7 +124,7 @@ export const queueScenario =
     run: (scene: QueueWorld) => Promise<void>,
     brokers: 1 | 3 = 1,
     more: Readonly<Record<string, string>> = {},
-    optionsOf: (broker: number) => StartOptions = () => ({}),
+    optionsOf: (broker: number) => NodeStartOptions = () => ({}),
   ) =>
   async (): Promise<void> => {
     const world = new World({ seed: 7, limitMs: 300_000 });

@@ -1,4 +1,4 @@
-import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
+import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
 import { describe, expect, test, vi } from 'vitest';
 import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
@@ -59,7 +59,7 @@ describe('sharing jobs', () => {
     queueScenario(async (scene) => {
       await scene.write(500);
       const worker = await scene.worker('a');
-      scene.world.network.setProfile({ ...DEFAULT_LINK, minMs: 150 });
+      scene.world.network.setProfile({ ...DEFAULT_NETWORK_LINK, minMs: 150 });
       scene.work(worker, () => worker.sleep(1));
       await scene.untilStarted(1);
       await scene.world.sleep(5000);

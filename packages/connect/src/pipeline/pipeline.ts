@@ -13,7 +13,7 @@ import type { ConnectorKinds } from './kinds.ts';
 import { SecretResolver } from './secrets.ts';
 import type { Environment } from './secrets.ts';
 import {
-  attemptCount,
+  attemptCountSetting,
   parseSettings,
   countSetting,
   oneOrMore,
@@ -99,7 +99,7 @@ const COMMON = {
   name: z.string().regex(/^[a-z0-9][\w-]{0,47}$/i, 'use up to 48 letters, digits, "_" and "-"'),
   transform: z.string().optional(),
   transformTimeout: timeoutSetting.optional(),
-  transformAttempts: attemptCount.optional(),
+  transformAttempts: attemptCountSetting.optional(),
   acceptFork: oneOrMore(z.string()).optional(),
   acceptChange: z.string().optional(),
   onError: z

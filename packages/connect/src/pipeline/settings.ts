@@ -1,6 +1,6 @@
 /** Validates settings, which may come as text from the environment. Messages omit values, which may be secrets. */
 import { closestSpelling } from '@relevo/base/closest-spelling';
-import { exampleInputsOf, parseQuantity } from '@relevo/base/quantities';
+import { exampleQuantitiesOf, parseQuantity } from '@relevo/base/quantities';
 import { isTopicName } from '@relevo/base/topic-name';
 import { z } from 'zod';
 import { FatalError } from '../errors.ts';
@@ -31,7 +31,7 @@ function explain(issue: z.core.$ZodRawIssue): string | undefined {
 const quantity = (unit: 'ms' | 'bytes'): z.ZodType<number> =>
   z.preprocess(
     (given) => (typeof given === 'string' ? (parseQuantity(given, unit) ?? given) : given),
-    z.int(`use ${exampleInputsOf(unit)}`).positive(),
+    z.int(`use ${exampleQuantitiesOf(unit)}`).positive(),
   );
 
 /** A setting such as `30s`, parsed to milliseconds. */
@@ -45,7 +45,7 @@ export const timeoutSetting: z.ZodType<number> = durationSetting.refine(
   'use at most 24d',
 );
 const WHOLE = 'use a whole number from 1';
-export const attemptCount: z.ZodType<number> = z.preprocess(
+export const attemptCountSetting: z.ZodType<number> = z.preprocess(
   (given) => (typeof given === 'string' ? Number(given) : given),
   z.int(WHOLE).positive(WHOLE),
 );

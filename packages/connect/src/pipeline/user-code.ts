@@ -24,7 +24,7 @@ export type Transform<Value = unknown, Key = unknown> = (
   record: PipelineRecord<Value, Key>,
 ) => PipelineRecord | null | Promise<PipelineRecord | null>;
 
-export type Data = string | Uint8Array | null;
+export type PipelineKeyOrValue = string | Uint8Array | null;
 
 /** How long transforms may block the event loop before we yield, so that heartbeats and commits can run. */
 const TURN_MS = 10;
@@ -57,7 +57,7 @@ export async function loadUserFunction(
 /** Runs the user's transform function on a record. Returns undefined if the function filters the record out. */
 export async function applyTransform(
   transform: Transform,
-  { topic, key, value, headers, timestamp }: PipelineRecord<Data, Data>,
+  { topic, key, value, headers, timestamp }: PipelineRecord<PipelineKeyOrValue, PipelineKeyOrValue>,
 ): Promise<PipelineRecord<Uint8Array | null, Uint8Array | null> | undefined> {
   if (performance.now() - turnBeganMs >= TURN_MS) {
     await nextTurn();

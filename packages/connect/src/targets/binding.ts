@@ -7,42 +7,46 @@
  * first record of the highest version counts. Each has its own key, so compaction keeps that order.
  */
 import type { Producer, Relevo } from '@relevo/client';
-import { STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { PIPELINE_STATUS_TOPIC_SUFFIX } from '@relevo/domain/pipeline-status';
 import { readTopic } from '../read-topic.ts';
 import { undefinedIfNotFound } from '../status.ts';
 import { bufferOf } from '../values.ts';
-import type { DatabaseState, Target } from './targets.ts';
+import type { SinkDatabaseState, PipelineTarget } from './targets.ts';
 
 const KEY_PREFIX = 'targets/';
 
-export interface TargetBinding {
+export interface PipelineTargetBinding {
   readonly version: number;
   /** A random id of this record. */
   readonly id: string;
-  readonly targets: readonly Target[];
+  readonly targets: readonly PipelineTarget[];
   readonly database?: BoundDatabase | undefined;
 }
 
-export interface BoundDatabase extends Pick<DatabaseState, 'id' | 'tableIds'> {
+export interface BoundDatabase extends Pick<SinkDatabaseState, 'id' | 'tableIds'> {
   /** Set from when the user accepts a new database until the sink has stored an offset there. */
   readonly awaitsOffsets: boolean;
 }
 
 /** Undefined if the pipeline has never run, or only with a release that stored no binding. */
-export async function readBinding(
+export async function readPipelineBinding(
   relevo: Relevo,
   pipelineId: string,
   signal: AbortSignal,
-): Promise<TargetBinding | undefined> {
-  let current: TargetBinding | undefined;
+): Promise<PipelineTargetBinding | undefined> {
+  let current: PipelineTargetBinding | undefined;
   try {
-    for await (const records of readTopic(relevo, pipelineId + STATUS_SUFFIX, signal))
+    for await (const records of readTopic(
+      relevo,
+      pipelineId + PIPELINE_STATUS_TOPIC_SUFFIX,
+      signal,
+    ))
       for (const { key, value } of records) {
         const isBinding = bufferOf(key ?? '')
           .toString()
           .startsWith(KEY_PREFIX);
         if (!isBinding || value === null) continue;
-        const binding: TargetBinding = JSON.parse(bufferOf(value).toString());
+        const binding: PipelineTargetBinding = JSON.parse(bufferOf(value).toString());
         if (binding.version > (current?.version ?? 0)) current = binding;
       }
   } catch (error) {
@@ -52,13 +56,13 @@ export async function readBinding(
 }
 
 /** Appends a binding. Another worker's may have come first, so read the binding again afterwards. */
-export async function proposeBinding(
+export async function proposePipelineBinding(
   producer: Producer,
   pipelineId: string,
-  binding: TargetBinding,
+  binding: PipelineTargetBinding,
 ): Promise<void> {
   await producer.send({
-    topic: pipelineId + STATUS_SUFFIX,
+    topic: pipelineId + PIPELINE_STATUS_TOPIC_SUFFIX,
     key: KEY_PREFIX + binding.id,
     value: JSON.stringify(binding),
   });

@@ -12,17 +12,17 @@ import type { Producer, Relevo } from '@relevo/client';
 import { retryUntilAvailable } from '@relevo/client/internal';
 import { FatalError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
-import { proposeBinding } from './binding.ts';
+import { proposePipelineBinding } from './binding.ts';
 import type { BoundDatabase } from './binding.ts';
-import { targetsOf } from './pipeline-targets.ts';
+import { pipelineTargetsOf } from './pipeline-targets.ts';
 import {
-  STANDBY_MESSAGE,
+  WORKER_STANDBY_MESSAGE,
   unreadableStatusWarning,
   inspectDatabase,
   readPipelineState,
-  reviewTargets,
+  reviewPipelineTargets,
 } from './review.ts';
-import type { DatabaseState } from './targets.ts';
+import type { SinkDatabaseState } from './targets.ts';
 
 /** How often, on average, a worker that stands by looks at the group. */
 const STAND_BY_POLL_MS = 1_000;
@@ -31,7 +31,7 @@ const PROPOSALS_MAX = 10;
 /** Tells a worker to leave its group, and to stand by. */
 export class ConflictingWorkerError extends FatalError {}
 
-export class TargetGuard {
+export class PipelineTargetGuard {
   readonly #relevo: Relevo;
   readonly #pipeline: Pipeline;
   readonly #producer: Producer;
@@ -39,7 +39,7 @@ export class TargetGuard {
   readonly #warned = new Set<string>();
   /** Whether a review has passed. Later ones store no additions, or two versions of a file would take turns. */
   #hasPassed = false;
-  #lastFound: DatabaseState | undefined;
+  #lastFound: SinkDatabaseState | undefined;
 
   /** Rejects unless a task may use the positions. Stores the targets if they are new. */
   readonly verify: () => Promise<void> = coalesced(() => this.#verify());
@@ -74,11 +74,15 @@ export class TargetGuard {
             logger.debug('could not inspect the database', { why: logger.describe(error) }),
           )
         : undefined;
-      const { refusal, warning, mustStandBy } = reviewTargets(pipeline, known, found ?? undefined);
+      const { refusal, warning, mustStandBy } = reviewPipelineTargets(
+        pipeline,
+        known,
+        found ?? undefined,
+      );
       if (refusal !== undefined) throw new FatalError(refusal);
       if (!mustStandBy) return;
       this.#warnOnce(warning);
-      this.#warnOnce(STANDBY_MESSAGE);
+      this.#warnOnce(WORKER_STANDBY_MESSAGE);
       onStandBy();
       await this.randomBackoff(signal);
     }
@@ -98,18 +102,18 @@ export class TargetGuard {
     for (let proposals = 0; proposals < PROPOSALS_MAX; proposals++) {
       const known = await readPipelineState(this.#relevo, pipeline, signal);
       const found = await inspectDatabase(pipeline, signal);
-      const { refusal, warning, mustStandBy, isReplaced, lacksOffsets } = reviewTargets(
+      const { refusal, warning, mustStandBy, isReplaced, lacksOffsets } = reviewPipelineTargets(
         pipeline,
         known,
         found,
       );
-      if (mustStandBy) throw new ConflictingWorkerError(STANDBY_MESSAGE);
+      if (mustStandBy) throw new ConflictingWorkerError(WORKER_STANDBY_MESSAGE);
       if (refusal !== undefined) throw new FatalError(refusal);
       if (known.isHidden) this.#warnOnce(unreadableStatusWarning(pipeline));
       const { binding } = known;
       const keepsTargets = binding !== undefined && this.#hasPassed && !isReplaced;
       if (!keepsTargets) this.#warnOnce(warning);
-      const targets = keepsTargets ? binding.targets : targetsOf(pipeline);
+      const targets = keepsTargets ? binding.targets : pipelineTargetsOf(pipeline);
       const database = found && boundTo(found, lacksOffsets || binding?.database?.awaitsOffsets);
       const isStored =
         JSON.stringify([targets, database]) ===
@@ -120,7 +124,7 @@ export class TargetGuard {
       }
       const version = (binding?.version ?? 0) + 1;
       const next = { version, id: randomUUID(), targets, database };
-      await proposeBinding(this.#producer, pipeline.id, next);
+      await proposePipelineBinding(this.#producer, pipeline.id, next);
     }
     throw new Error('other workers keep changing the targets of this pipeline');
   }
@@ -132,7 +136,7 @@ export class TargetGuard {
   }
 }
 
-const boundTo = ({ id, tableIds, topicIds }: DatabaseState, isNew = false): BoundDatabase => ({
+const boundTo = ({ id, tableIds, topicIds }: SinkDatabaseState, isNew = false): BoundDatabase => ({
   id,
   tableIds,
   awaitsOffsets: isNew && topicIds.length === 0,

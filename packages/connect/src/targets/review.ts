@@ -12,22 +12,26 @@
  */
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import {
+  PIPELINE_GROUP_SUFFIX,
+  PIPELINE_POSITIONS_SUFFIX,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
+} from '@relevo/domain/pipeline-status';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { undefinedIfNotFound } from '../status.ts';
-import { readBinding } from './binding.ts';
-import type { TargetBinding } from './binding.ts';
-import { databaseOf, targetsOf } from './pipeline-targets.ts';
-import { shortDigest, isExactTarget } from './targets.ts';
-import type { DatabaseState, Target } from './targets.ts';
+import { readPipelineBinding } from './binding.ts';
+import type { PipelineTargetBinding } from './binding.ts';
+import { databaseOf, pipelineTargetsOf } from './pipeline-targets.ts';
+import { shortDigest, isTargetIdentifiedByName } from './targets.ts';
+import type { SinkDatabaseState, PipelineTarget } from './targets.ts';
 
-/** Matches the id of a worker, whose parts `memberName` writes. The workers of earlier releases do not match. */
+/** Matches the id of a worker, whose parts `pipelineWorkerMemberName` writes. The workers of earlier releases do not match. */
 const MEMBER = /^worker-\d+\.(\w+)\.(\w+)-/;
 const DIGEST_LENGTH = 8;
 
 /** What the cluster knows about a pipeline. */
 export interface StoredPipelineState {
-  readonly binding: TargetBinding | undefined;
+  readonly binding: PipelineTargetBinding | undefined;
   /** Set if this user may not read the binding. */
   readonly isHidden: boolean;
   /** Whether a worker has committed a position. */
@@ -38,7 +42,7 @@ export interface StoredPipelineState {
   readonly hasOtherAddress: boolean;
 }
 
-export interface TargetReview {
+export interface PipelineTargetReview {
   /** Why the pipeline must not run, and what the user can do. */
   readonly refusal: string | undefined;
   readonly warning: string | undefined;
@@ -50,18 +54,18 @@ export interface TargetReview {
   readonly lacksOffsets: boolean;
 }
 
-export const STANDBY_MESSAGE =
+export const WORKER_STANDBY_MESSAGE =
   'another worker of this name writes elsewhere, so this one stands by until that one stops; if this file is a copy, give it another "name"';
 
 export const unreadableStatusWarning = ({ id }: Pipeline): string =>
-  `an edited table or topic would go unnoticed, because this user may not read "${id + STATUS_SUFFIX}"`;
+  `an edited table or topic would go unnoticed, because this user may not read "${id + PIPELINE_STATUS_TOPIC_SUFFIX}"`;
 
 /**
  * The name of a worker in its group, which shows the others where it writes. The group assigns
  * partitions in the order of the names, so with the start time in front, a source's only partition
  * stays with the oldest worker.
  */
-export const memberName = (pipeline: Pipeline, startMs: number): string =>
+export const pipelineWorkerMemberName = (pipeline: Pipeline, startMs: number): string =>
   [`worker-${startMs}`, ...fingerprintsOf(pipeline)].join('.');
 
 /** Call it before inspecting the database. Otherwise the database could seem to lack offsets that were just stored. */
@@ -72,13 +76,13 @@ export async function readPipelineState(
 ): Promise<StoredPipelineState> {
   const { admin } = relevo;
   let isHidden = false;
-  const binding = await readBinding(relevo, pipeline.id, signal).catch((error: unknown) => {
+  const binding = await readPipelineBinding(relevo, pipeline.id, signal).catch((error: unknown) => {
     isHidden = error instanceof RelevoError && error.code === 'TOPIC_AUTHORIZATION_FAILED';
     if (!isHidden) throw error;
     return undefined;
   });
   const group = await admin
-    .describeGroup(pipeline.id + GROUP_SUFFIX, { signal })
+    .describeGroup(pipeline.id + PIPELINE_GROUP_SUFFIX, { signal })
     .catch(undefinedIfNotFound);
   const workers = (group?.members ?? [])
     .filter(({ isDisconnected }) => !isDisconnected)
@@ -90,7 +94,7 @@ export async function readPipelineState(
     pipeline.direction === 'sink'
       ? group?.partitions.filter(({ metadata }) => metadata !== '')
       : await admin
-          .listOffsets({ topic: pipeline.id + POSITIONS_SUFFIX, signal })
+          .listOffsets({ topic: pipeline.id + PIPELINE_POSITIONS_SUFFIX, signal })
           .catch(undefinedIfNotFound);
   return {
     binding,
@@ -104,19 +108,19 @@ export async function readPipelineState(
 export const inspectDatabase = async (
   pipeline: Pipeline,
   signal: AbortSignal,
-): Promise<DatabaseState | undefined> =>
+): Promise<SinkDatabaseState | undefined> =>
   pipeline.direction === 'sink'
     ? databaseOf(pipeline)?.inspect(pipeline.topics, signal)
     : undefined;
 
 /** Without `found`, a sink's database is left out of the comparison. */
-export function reviewTargets(
+export function reviewPipelineTargets(
   pipeline: Pipeline,
   known: StoredPipelineState,
-  found?: DatabaseState,
-): TargetReview {
+  found?: SinkDatabaseState,
+): PipelineTargetReview {
   const { binding, hasPosition, hasRival, hasOtherAddress } = known;
-  const targets = targetsOf(pipeline);
+  const targets = pipelineTargetsOf(pipeline);
   const { replaced, changed } = compare(binding?.targets ?? targets, targets);
   const bound = binding?.database;
   const hasOffsets = found !== undefined && found.topicIds.length > 0;
@@ -143,12 +147,15 @@ export function reviewTargets(
 }
 
 function compare(
-  before: readonly Target[],
-  after: readonly Target[],
+  before: readonly PipelineTarget[],
+  after: readonly PipelineTarget[],
 ): Record<'replaced' | 'changed', string[]> {
   const differences = { replaced: new Array<string>(), changed: new Array<string>() };
   for (const role of ['reads', 'writes'] as const) {
-    const only = (these: readonly Target[], others: readonly Target[]): Target[] =>
+    const only = (
+      these: readonly PipelineTarget[],
+      others: readonly PipelineTarget[],
+    ): PipelineTarget[] =>
       these.filter(
         (one) =>
           one.role === role &&
@@ -156,7 +163,7 @@ function compare(
       );
     const [removed, added] = [only(before, after), only(after, before)];
     if (removed.length > 0 && added.length > 0)
-      differences[added.some(isExactTarget) ? 'replaced' : 'changed'].push(
+      differences[added.some(isTargetIdentifiedByName) ? 'replaced' : 'changed'].push(
         `it ${role} ${textOf(added)} in place of ${textOf(removed)}`,
       );
     else if (added.length > 0) differences.changed.push(`it also ${role} ${textOf(added)}`);
@@ -166,7 +173,7 @@ function compare(
   return differences;
 }
 
-const textOf = (targets: readonly Target[]): string =>
+const textOf = (targets: readonly PipelineTarget[]): string =>
   targets
     .map(({ kind, name }) => `${kind === 'setting' ? 'with ' : ''}the ${kind} ${name}`)
     .join(', ');
@@ -181,7 +188,7 @@ const refusalOf = ({ name }: Pipeline, replaced: readonly string[], token: strin
 
 /** The digests of what a worker writes to, and of its database's address. */
 function fingerprintsOf(pipeline: Pipeline): [written: string, address: string] {
-  const written = targetsOf(pipeline).filter(
+  const written = pipelineTargetsOf(pipeline).filter(
     ({ role, kind }) => role === 'writes' && kind !== 'setting',
   );
   return [

@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import { isObject } from '../values.ts';
 
-export interface Target {
+export interface PipelineTarget {
   readonly role: 'reads' | 'writes';
   /** A `setting` belongs to a custom connector, so we cannot tell whether it names a target. */
   readonly kind: 'table' | 'collection' | 'topic' | 'URL' | 'path' | 'setting';
@@ -15,7 +15,7 @@ export interface Target {
 }
 
 /** What a sink finds in its database. */
-export interface DatabaseState {
+export interface SinkDatabaseState {
   /** Tells this database from any other, also from a restored dump. Undefined until the sink has opened it. */
   readonly id: string | undefined;
   /** For each table or collection, an id that changes if it is dropped and created again. Empty if it is missing. */
@@ -26,34 +26,34 @@ export interface DatabaseState {
 
 /** The extra members of the connectors that come with Relevo. */
 export interface ConnectorWithTargets {
-  readonly targets: readonly Target[];
+  readonly targets: readonly PipelineTarget[];
   /** Only for a sink that stores its offsets in a database. */
   readonly database?: {
     /** Where the sink connects, without a login. One database may have many addresses. */
     readonly address: string;
     /** Looks at the database without changing it. `topics` are the sink's input. */
-    inspect(topics: readonly string[], signal: AbortSignal): Promise<DatabaseState>;
+    inspect(topics: readonly string[], signal: AbortSignal): Promise<SinkDatabaseState>;
   };
   /** Only for a source that keeps a replication slot. It is called in place of `reset`. */
   planReset?(
     positions: ReadonlyMap<string, unknown>,
     options: { readonly dropUnrecorded: boolean },
-  ): Promise<ResetPlan>;
+  ): Promise<PipelineResetPlan>;
 }
 
-export interface ResetPlan {
+export interface PipelineResetPlan {
   readonly deletes: readonly string[];
   readonly execute: () => Promise<void>;
 }
 
-export const namedTargets = (
-  role: Target['role'],
-  kind: Target['kind'],
+export const namedPipelineTargets = (
+  role: PipelineTarget['role'],
+  kind: PipelineTarget['kind'],
   names: readonly string[],
-): Target[] => names.map((name) => ({ role, kind, name }));
+): PipelineTarget[] => names.map((name) => ({ role, kind, name }));
 
 /** Whether another name surely means other data. Another URL or path may lead to the same place. */
-export const isExactTarget = ({ kind }: Target): boolean =>
+export const isTargetIdentifiedByName = ({ kind }: PipelineTarget): boolean =>
   kind === 'table' || kind === 'collection' || kind === 'topic';
 
 /** Names a custom connector's settings, without their values. `redact` hides the known secrets, so a new password is no change. */

@@ -1,6 +1,6 @@
 /** Turns records into the rows of a sink, through the transform. */
 import type { Relevo } from '@relevo/client';
-import { POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { PIPELINE_POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { Change } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
@@ -8,9 +8,9 @@ import type { SinkPipeline } from '../pipeline/pipeline.ts';
 import { partitionRangesOf, readRange } from '../read-topic.ts';
 import { isTableSink } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
-import { decodedWherePossible, decoderFor } from './schemas.ts';
-import type { Task } from './task.ts';
-import { Transformer } from './transformer.ts';
+import { decodedWherePossible, loadSchemaDecoderFor } from './schemas.ts';
+import type { PipelineTask } from './task.ts';
+import { PipelineTransformer } from './transformer.ts';
 
 /** The file source's key is HOST:PATH. */
 const FILE_KEY = /^([\w.-]+):(?:\/(?!\/)|[A-Za-z]:\\)/;
@@ -29,13 +29,13 @@ export class RecordConverter {
   readonly #pipeline: SinkPipeline;
   readonly #signal: AbortSignal;
   readonly #isTable: boolean;
-  readonly #task: Task | undefined;
-  readonly #transformer: Transformer | undefined;
+  readonly #task: PipelineTask | undefined;
+  readonly #transformer: PipelineTransformer | undefined;
   #previous: ConvertedRecord<Change> | undefined;
 
-  constructor(relevo: Relevo, pipeline: SinkPipeline, signal: AbortSignal, task?: Task) {
+  constructor(relevo: Relevo, pipeline: SinkPipeline, signal: AbortSignal, task?: PipelineTask) {
     this.#task = task;
-    this.#transformer = Transformer.of(pipeline, task?.finishing ?? signal, task?.activity);
+    this.#transformer = PipelineTransformer.of(pipeline, task?.finishing ?? signal, task?.activity);
     this.#relevo = relevo;
     this.#pipeline = pipeline;
     this.#signal = signal;
@@ -61,7 +61,7 @@ export class RecordConverter {
     onRefused: (record: SinkRecord, error: unknown) => void,
   ): Promise<{ rows: ConvertedRecord[]; rest: SinkRecord[] }> {
     const [{ connector }, transformer] = [this.#pipeline, this.#transformer];
-    const decode = await decoderFor(this.#relevo.admin, this.#pipeline, records);
+    const decode = await loadSchemaDecoderFor(this.#relevo.admin, this.#pipeline, records);
     const inputs = records.map(decode);
     const valid = inputs.filter((each): each is SinkRecord => !(each instanceof RefusedError));
     const fileKeys = this.#isTable ? await this.#fileKeys(valid) : new Set();
@@ -133,7 +133,7 @@ export class RecordConverter {
       const host = FILE_KEY.exec(key)?.[1];
       if (host === undefined) continue;
       const isOfHost = ({ topic }: { topic: string }): boolean =>
-        topic.endsWith(`.${host}${POSITIONS_SUFFIX}`);
+        topic.endsWith(`.${host}${PIPELINE_POSITIONS_SUFFIX}`);
       if (ROWS_FILE.test(key) || (topics ??= await this.#relevo.admin.listTopics()).some(isOfHost))
         keys.add(key);
     }
@@ -145,7 +145,7 @@ const keyText = ({ key }: SinkRecord): string => bufferOf(key ?? '').toString('l
 
 function inputOf(
   record: SinkRecord,
-  result: Awaited<ReturnType<Transformer['run']>>,
+  result: Awaited<ReturnType<PipelineTransformer['run']>>,
 ): SinkRecord | undefined {
   if (result === undefined) return undefined;
   const { key, value, timestamp } = result;

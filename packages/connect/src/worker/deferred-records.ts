@@ -13,7 +13,7 @@ import type { Change } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
 import { ConflictError } from '../table-sink.ts';
-import type { DeferredStore } from '../table-sink.ts';
+import type { DeferredRecordStore } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
 import type { ConvertedRecord } from './conversion.ts';
 
@@ -40,7 +40,7 @@ export interface DeferredRecord {
 type Group = readonly DeferredRecord[];
 
 export interface DeferredDeps {
-  readonly store: DeferredStore;
+  readonly store: DeferredRecordStore;
   readonly signal: AbortSignal;
   readonly convert: (records: readonly SinkRecord[]) => Promise<ConvertedRecord<Change>[]>;
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
@@ -51,7 +51,7 @@ export interface DeferredDeps {
  * id's store to the new one's. Drops those at or after `offset`, where the sink resumes reading.
  */
 export async function moveDeferredRecords(
-  { from, to }: Readonly<Record<'from' | 'to', DeferredStore>>,
+  { from, to }: Readonly<Record<'from' | 'to', DeferredRecordStore>>,
   { partition, offset }: Pick<SinkRecord, 'partition' | 'offset'>,
 ): Promise<void> {
   const all = await from.ids();

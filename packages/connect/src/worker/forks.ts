@@ -1,13 +1,13 @@
 /** Checks whether a pipeline can safely continue after its topics were failed over or restored. */
 import type { Admin } from '@relevo/client';
 import type { OwnedPartition } from '@relevo/client/internal';
-import { forksSince } from '@relevo/domain/timeline';
+import { timelineForksSince } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 
 /** Stops the pipeline after an unsafe failover or restore, unless the user has accepted it with `acceptFork`. */
-export function requireForkAccepted(
+export function requireTimelineForkAccepted(
   { acceptFork = [], logger }: Pipeline,
   { id }: Timeline,
   { problem, outcome }: Readonly<Record<'problem' | 'outcome', string>>,
@@ -30,7 +30,7 @@ export async function checkSourceTimeline(
 ): Promise<string> {
   const history = await admin.describeTopic(topic);
   const { timeline } = history;
-  const forks = forksSince(history, metadata ?? '') ?? timeline.ancestors;
+  const forks = timelineForksSince(history, metadata ?? '') ?? timeline.ancestors;
   if (forks.length === 0 && metadata !== undefined) return timeline.id;
   // Look for the output topic in the list first: `describeTopic` fails if we may not see the topic.
   const listed = (await admin.listTopics()).find(
@@ -47,7 +47,7 @@ export async function checkSourceTimeline(
   } else if (
     [...forks, ...outputForks.slice(-forks.length)].some(({ isConsistent }) => !isConsistent)
   )
-    requireForkAccepted(pipeline, timeline, {
+    requireTimelineForkAccepted(pipeline, timeline, {
       problem: `"${topic}" and its records were not failed over or restored at one moment, so records may be missing or come twice. "relevo connect reset" copies everything again`,
       outcome: 'go on from these positions',
     });

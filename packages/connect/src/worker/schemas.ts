@@ -7,9 +7,9 @@ import type { Admin } from '@relevo/client';
 import type { RecordPart } from '@relevo/schema/framing';
 import {
   WriterSchemas,
-  encoderOf,
+  schemaEncoderFor,
   undefinedIfNotFound,
-  withoutIdHeader,
+  withoutSchemaIdHeader,
 } from '@relevo/schema/json-records';
 import type { SchemaEncoder } from '@relevo/schema/json-records';
 import { PayloadError } from '@relevo/schema/schema';
@@ -22,7 +22,7 @@ const PARTS = ['key', 'value'] as const;
 const WRITERS = new WeakMap<Admin, WriterSchemas>();
 
 /** Fetches the schemas that these records use, and returns a function that decodes any one of them to JSON. */
-export async function decoderFor(
+export async function loadSchemaDecoderFor(
   admin: Admin,
   pipeline: Pipeline,
   records: readonly SinkRecord[],
@@ -44,7 +44,7 @@ export async function decoderFor(
         if (found === undefined) continue;
         const json = found.schema.toJson(found.payload, { asRow: true });
         record[part] = bufferOf(json.startsWith('"') ? String(JSON.parse(json)) : json);
-        record.headers = withoutIdHeader(record.headers, part);
+        record.headers = withoutSchemaIdHeader(record.headers, part);
       } catch (error) {
         return refusal(`its ${part} cannot be decoded`, error);
       }
@@ -59,7 +59,7 @@ export async function decodedWherePossible(
   pipeline: Pipeline,
   records: readonly SinkRecord[],
 ): Promise<SinkRecord[]> {
-  const decode = await decoderFor(admin, pipeline, records);
+  const decode = await loadSchemaDecoderFor(admin, pipeline, records);
   return records.map((record) => {
     const decoded = decode(record);
     return decoded instanceof RefusedError ? record : decoded;
@@ -96,7 +96,7 @@ export class SourceEncoder {
     for (const part of PARTS) {
       const choice = this.#pipeline.encode?.[part];
       if (choice === undefined) continue;
-      const encode = await encoderOf(
+      const encode = await schemaEncoderFor(
         (query) => this.#admin.schemas.get(query),
         topic,
         part,
@@ -122,7 +122,7 @@ function encoded<Given extends Encodable>(given: Given, encoders: Encoders): Giv
         record = {
           ...record,
           [part]: encode(data),
-          headers: withoutIdHeader(record.headers, part),
+          headers: withoutSchemaIdHeader(record.headers, part),
         };
     } catch (error) {
       return refusal(`its ${part} does not fit the schema`, error);

@@ -12,7 +12,7 @@
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
 import type { Admin } from '@relevo/client';
-import { checkPosition, timelineIdsOf } from '@relevo/domain/timeline';
+import { checkTimelinePosition, timelineIdsOf } from '@relevo/domain/timeline';
 import type { TopicHistory } from '@relevo/domain/timeline';
 import type { SinkPartition, SinkWriter } from '../connector.ts';
 import { FatalError } from '../errors.ts';
@@ -21,8 +21,8 @@ import { undefinedIfNotFound } from '../status.ts';
 import { isTableSink } from '../table-sink.ts';
 import type { TableWriter } from '../table-sink.ts';
 import { moveDeferredRecords } from './deferred-records.ts';
-import { requireForkAccepted } from './forks.ts';
-import type { Task } from './task.ts';
+import { requireTimelineForkAccepted } from './forks.ts';
+import type { PipelineTask } from './task.ts';
 
 /**
  * After a failover or restore, we fence the old cluster's workers by overwriting their offset in
@@ -32,7 +32,7 @@ const MARK_MIN = 2 ** 52;
 
 interface Deps {
   readonly pipeline: SinkPipeline;
-  readonly task: Task;
+  readonly task: PipelineTask;
   readonly admin: Admin;
 }
 
@@ -54,7 +54,7 @@ export async function findSinkPosition(deps: Deps, signal: AbortSignal): Promise
     // The offset was committed for another topic of the same name. Before metadata.version 17,
     // offsets could survive if their topic was deleted and recreated at once.
     if (ids.length > 1)
-      requireForkAccepted(deps.pipeline, history.timeline, {
+      requireTimelineForkAccepted(deps.pipeline, history.timeline, {
         problem: `its offset ${offset} in ${partitionName(topic, partition)} is from the timeline ${committedId}, which the topic does not know`,
         outcome: 'copy the partition again from its start',
       });
@@ -65,7 +65,10 @@ export async function findSinkPosition(deps: Deps, signal: AbortSignal): Promise
 }
 
 /** Throws if a promoted or restored copy of the topic has since taken over writing to the target. */
-export function requireUnsealed(writer: SinkWriter, { topic, partition }: SinkPartition): void {
+export function requireSinkNotTakenOver(
+  writer: SinkWriter,
+  { topic, partition }: SinkPartition,
+): void {
   if (!isSealed(writer)) return;
   throw new FatalError(
     `a promoted or restored copy of ${partitionName(topic, partition)} has taken the target over; run the pipeline at that cluster, or give it a new name to copy everything again from here`,
@@ -128,7 +131,7 @@ class SinkFailover {
     });
     if (isSealed(writer)) {
       if (!timelineIdsOf(history).some((known) => markOf(known) === writer.offset))
-        requireForkAccepted(pipeline, history.timeline, {
+        requireTimelineForkAccepted(pipeline, history.timeline, {
           problem: `another promoted or restored copy of ${name} has written to the target, which may have records that this topic lacks`,
           outcome: `go on at offset ${from.offset}, which may repeat records`,
         });
@@ -142,9 +145,9 @@ class SinkFailover {
         { partition: name, offset: from.offset },
       );
     const offset = stored ?? from.offset;
-    const checked = checkPosition(history, { id, partition: from.partition, offset });
+    const checked = checkTimelinePosition(history, { id, partition: from.partition, offset });
     if (checked.kind !== 'forked') return offset;
-    requireForkAccepted(pipeline, history.timeline, {
+    requireTimelineForkAccepted(pipeline, history.timeline, {
       problem: `the target has got the offsets ${checked.from} to ${offset - 1} of ${name} before a failover or restore, and the topic does not have all of those records any more. Keep or remove them in the target`,
       outcome: `go on with the new records from offset ${checked.resumeAt}`,
     });

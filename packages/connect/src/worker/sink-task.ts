@@ -12,9 +12,9 @@ import { isTableSink } from '../table-sink.ts';
 import { RecordConverter } from './conversion.ts';
 import type { ConvertedRecord } from './conversion.ts';
 import { deadLetterOf } from './dead-letters.ts';
-import { TableDelivery } from './table-delivery.ts';
-import type { Task } from './task.ts';
-import { findSinkPosition, requireUnsealed } from './sink-position.ts';
+import { TableSinkDelivery } from './table-delivery.ts';
+import type { PipelineTask } from './task.ts';
+import { findSinkPosition, requireSinkNotTakenOver } from './sink-position.ts';
 
 const BATCH_RECORDS = 2_000;
 const BATCH_BYTES = 1024 * 1024;
@@ -26,12 +26,12 @@ interface Target {
   readonly from: SinkPartition;
   readonly writer: SinkWriter;
   readonly converter: RecordConverter;
-  readonly table?: TableDelivery;
+  readonly table?: TableSinkDelivery;
 }
 
 export class SinkTask {
   readonly #pipeline: SinkPipeline;
-  readonly #task: Task;
+  readonly #task: PipelineTask;
   readonly #producer: Producer;
   readonly #relevo: Relevo;
   /** The offsets since the last commit whose records were dead-lettered, so that a retry does not send them again. */
@@ -41,7 +41,7 @@ export class SinkTask {
   /** The offset of a commit that has not succeeded. The task stays `retrying` until it has made up for it. */
   #uncommittedOffset: number | undefined;
 
-  constructor(pipeline: SinkPipeline, task: Task, producer: Producer, relevo: Relevo) {
+  constructor(pipeline: SinkPipeline, task: PipelineTask, producer: Producer, relevo: Relevo) {
     this.#relevo = relevo;
     this.#pipeline = pipeline;
     this.#task = task;
@@ -59,7 +59,7 @@ export class SinkTask {
     for (let isMoved = false; ;) {
       const target = await activity.track('open', offset, this.#open(from));
       try {
-        requireUnsealed(target.writer, from);
+        requireSinkNotTakenOver(target.writer, from);
         // Opening may have created the table of offsets, by which other workers know this database.
         await activity.track('open', offset, this.#task.deps.guard.verifyDatabase());
         await activity.track('open', offset, target.table?.start());
@@ -86,7 +86,7 @@ export class SinkTask {
     const converter = newConverter();
     if (!isTableSink(connector)) return { from, converter, writer: await connector.open(from) };
     const writer = await connector.open(from);
-    const table = new TableDelivery(connector.tableOptions, {
+    const table = new TableSinkDelivery(connector.tableOptions, {
       relevo,
       pipeline,
       task,

@@ -7,28 +7,31 @@ import type { PreparedRecord } from '@relevo/client/internal';
 import type { SourceRecord } from '../connector.ts';
 import { FatalError, RefusedError } from '../errors.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
-import type { Data, PipelineRecord } from '../pipeline/user-code.ts';
+import type { PipelineKeyOrValue, PipelineRecord } from '../pipeline/user-code.ts';
 import { bufferOf } from '../values.ts';
 import { deadLetterOf } from './dead-letters.ts';
 import type { KeyPartitionCounts } from './key-partitions.ts';
 import { SourceEncoder } from './schemas.ts';
 import { ensureTopic } from './topics.ts';
 import type { TopicConstraints } from './topics.ts';
-import type { Transformer } from './transformer.ts';
+import type { PipelineTransformer } from './transformer.ts';
 
 interface OutputTopic extends TopicConstraints {
   /** The count of partitions that keys are spread over. */
   readonly keyPartitions: number;
 }
 
-const PREPARER = new RecordPreparer<Data, Data>({ nowMs: Date.now }, {});
+const PREPARER = new RecordPreparer<PipelineKeyOrValue, PipelineKeyOrValue>(
+  { nowMs: Date.now },
+  {},
+);
 
 /** Fills in the defaults of a source's record. Throws if the source has set the record's `error`. */
 export function withRecordDefaults(
   pipeline: SourcePipeline,
   record: SourceRecord,
   nowMs: number,
-): PipelineRecord<Data, Data> {
+): PipelineRecord<PipelineKeyOrValue, PipelineKeyOrValue> {
   const { key = null, value, headers = [], timestamp = nowMs, error } = record;
   if (error !== undefined) throw new Error(error);
   return { topic: pipeline.topic ?? record.topic ?? pipeline.name, key, value, headers, timestamp };
@@ -38,14 +41,14 @@ export class SourceOutput {
   readonly #pipeline: SourcePipeline;
   readonly #admin: Admin;
   readonly #encoder: SourceEncoder;
-  readonly #transformer: Transformer | undefined;
+  readonly #transformer: PipelineTransformer | undefined;
   readonly #topics = new Map<string, OutputTopic>();
   readonly #keys: KeyPartitionCounts;
 
   constructor(
     pipeline: SourcePipeline,
     admin: Admin,
-    transformer: Transformer | undefined,
+    transformer: PipelineTransformer | undefined,
     keys: KeyPartitionCounts,
   ) {
     this.#keys = keys;

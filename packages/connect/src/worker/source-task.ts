@@ -15,8 +15,8 @@ import { KeyPartitionCounts } from './key-partitions.ts';
 import { SourceOutput } from './source-output.ts';
 import { SourcePositions } from './source-positions.ts';
 import { sourceTopics } from './source-topics.ts';
-import type { Task } from './task.ts';
-import { Transformer } from './transformer.ts';
+import type { PipelineTask } from './task.ts';
+import { PipelineTransformer } from './transformer.ts';
 import { checkSourceTimeline } from './forks.ts';
 
 /** The source is paused when this many bytes are waiting for the next transaction. */
@@ -38,7 +38,7 @@ interface Stored {
 
 export async function runSource(
   pipeline: SourcePipeline,
-  task: Task,
+  task: PipelineTask,
   relevo: Relevo,
 ): Promise<void> {
   const { admin } = relevo;
@@ -54,7 +54,7 @@ export async function runSource(
   const output = new SourceOutput(
     pipeline,
     admin,
-    Transformer.of(pipeline, reading.signal, activity),
+    PipelineTransformer.of(pipeline, reading.signal, activity),
     keys,
   );
   const { pollIntervalMs } = pipeline.connector;
@@ -138,7 +138,7 @@ const hasMore = ({ lag, progress }: SourceBatch): boolean =>
 
 async function commit(
   { deadLetterTopic }: SourcePipeline,
-  task: Task,
+  task: PipelineTask,
   batches: readonly Pending[],
   { timelineId, positions, keys }: Stored,
 ): Promise<void> {
@@ -162,7 +162,7 @@ async function commit(
   else report.state = 'running';
 }
 
-async function restore(task: Task, admin: Admin): Promise<SourcePositions> {
+async function restore(task: PipelineTask, admin: Admin): Promise<SourcePositions> {
   const { partition, finishing: signal } = task;
   const [end] = await admin.listOffsets({ topic: partition.topic, partitions: [0], signal });
   const positions = new SourcePositions();
@@ -175,7 +175,7 @@ async function restore(task: Task, admin: Admin): Promise<SourcePositions> {
 }
 
 /** Takes the positions that this task writes as they arrive. Left unread, they would make an idle source look stalled. */
-async function skipNewPositions(task: Task, signal: AbortSignal): Promise<void> {
+async function skipNewPositions(task: PipelineTask, signal: AbortSignal): Promise<void> {
   for (; !signal.aborted; await task.idle()) readPositions(task.partition);
 }
 

@@ -19,13 +19,13 @@ import { FatalError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
 import { describePipeline } from '../status.ts';
 import { ConflictError } from '../table-sink.ts';
-import type { TableOptions, TableWriter } from '../table-sink.ts';
+import type { TableSinkOptions, TableWriter } from '../table-sink.ts';
 import { decode } from '../values.ts';
 import type { ConvertedRecord, RecordConverter } from './conversion.ts';
 import { DeferredRecords } from './deferred-records.ts';
 import type { DeferredRecord, DeferredDeps } from './deferred-records.ts';
-import type { Task } from './task.ts';
-import { offsetsAfterTruncation, sharedTargetError } from './truncation.ts';
+import type { PipelineTask } from './task.ts';
+import { offsetsAfterTruncation, sharedTableTruncateError } from './truncation.ts';
 
 const POLL_MS = 250;
 /** After retrying records that violated a constraint, pause for this many times as long as the retry took. */
@@ -36,7 +36,7 @@ const READ_AHEAD_BATCHES = 8;
 interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
   readonly relevo: Relevo;
   readonly pipeline: SinkPipeline;
-  readonly task: Task;
+  readonly task: PipelineTask;
   readonly converter: RecordConverter;
   readonly writer: TableWriter;
 }
@@ -49,8 +49,8 @@ interface Wait {
   ends?: readonly { readonly partition: number; readonly offset: number }[];
 }
 
-export class TableDelivery {
-  readonly #options: TableOptions;
+export class TableSinkDelivery {
+  readonly #options: TableSinkOptions;
   readonly #deps: Deps;
   readonly #deferred: DeferredRecords | undefined;
   #offset: number;
@@ -58,7 +58,7 @@ export class TableDelivery {
   #skippedPolls = 0;
   #wait: Wait | undefined;
 
-  constructor(options: TableOptions, deps: Deps) {
+  constructor(options: TableSinkOptions, deps: Deps) {
     const { writer, task } = deps;
     this.#options = options;
     this.#deps = deps;
@@ -94,7 +94,8 @@ export class TableDelivery {
     const { pipeline, task, writer } = this.#deps;
     const { onTruncate, hasTablePerTopic, conflictTimeoutMs = 0 } = this.#options;
     if (onTruncate === 'ignore') return;
-    if (pipeline.topics.length > 1 && !hasTablePerTopic) throw sharedTargetError(record.topic);
+    if (pipeline.topics.length > 1 && !hasTablePerTopic)
+      throw sharedTableTruncateError(record.topic);
     const offsets = await offsetsAfterTruncation(record, { ...this.#deps, signal: task.finishing });
     const endMs = performance.now() + conflictTimeoutMs;
     const unlessOverdue = (error: unknown): false => {

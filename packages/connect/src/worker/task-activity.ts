@@ -36,7 +36,7 @@ interface Failure {
 
 const CLOCK = { monotonicMs: (): number => performance.now(), wallMs: Date.now };
 
-export class TaskActivity {
+export class PipelineTaskActivity {
   /** Whether the connector is the user's own. The others give up by themselves if a system does not answer. */
   readonly isOwnConnector: boolean;
   /** The batches that are fetched, but not written yet, the oldest first. */

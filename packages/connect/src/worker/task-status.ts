@@ -3,12 +3,12 @@ import { hostname } from 'node:os';
 import type { HealthProblem } from '@relevo/client';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
-import type { Task } from './task.ts';
+import type { PipelineTask } from './task.ts';
 
 /** `problems` are those of the whole worker, the main one first. */
 export function taskStatusOf(
   { direction, kind, logger }: Pipeline,
-  task: Task,
+  task: PipelineTask,
   problems: readonly HealthProblem[],
 ): TaskStatus {
   const { report, partition: owned } = task;
@@ -37,7 +37,7 @@ export function taskStatusOf(
 const recordsOf = (amount: number | undefined): TaskStatus['lag'] =>
   amount === undefined ? undefined : { amount, unit: 'records' };
 
-function withUnfinished(unread: TaskStatus['lag'], task: Task): TaskStatus['lag'] {
+function withUnfinished(unread: TaskStatus['lag'], task: PipelineTask): TaskStatus['lag'] {
   const batches = task.activity.unfinished.filter(({ records }) => records > 0);
   if (batches[0] === undefined) return unread;
   const { amount = 0, unit = 'records' } = unread ?? {};

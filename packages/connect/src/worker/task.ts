@@ -7,10 +7,10 @@ import type { Activity, OwnedPartition, TransactionalMember } from '@relevo/clie
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { isFatal } from '../errors.ts';
 import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
-import type { TargetGuard } from '../targets/guard.ts';
+import type { PipelineTargetGuard } from '../targets/guard.ts';
 import { databaseOf } from '../targets/pipeline-targets.ts';
 import type { TransactionalCommitter } from './committer.ts';
-import { TaskActivity } from './task-activity.ts';
+import { PipelineTaskActivity } from './task-activity.ts';
 
 const RETRY: RetryPolicy = { initialMs: 200, maxMs: 15_000 };
 /** If a task ran for this long before it failed, its retry backoff starts again from the shortest delay. */
@@ -23,7 +23,7 @@ export const retryDelayMs = (failures: number): number =>
 export interface TaskDeps {
   readonly member: TransactionalMember;
   readonly committer: TransactionalCommitter;
-  readonly guard: TargetGuard;
+  readonly guard: PipelineTargetGuard;
   readonly logger: PipelineLogger;
 }
 
@@ -33,11 +33,11 @@ type Report = {
   ]: TaskStatus[Name];
 };
 
-export class Task {
+export class PipelineTask {
   /** `source`, or the name of a sink's partition. */
   readonly name: string;
   readonly partition: OwnedPartition;
-  readonly activity: TaskActivity;
+  readonly activity: PipelineTaskActivity;
   readonly deps: TaskDeps;
   readonly report: Report = {
     state: 'running',
@@ -60,7 +60,7 @@ export class Task {
   constructor(pipeline: Pipeline, partition: OwnedPartition, deps: TaskDeps) {
     this.name =
       pipeline.direction === 'sink' ? `${partition.topic}-${partition.partition}` : 'source';
-    this.activity = new TaskActivity(pipeline, partition);
+    this.activity = new PipelineTaskActivity(pipeline, partition);
     this.#hasDatabase = databaseOf(pipeline) !== undefined;
     this.partition = partition;
     this.deps = deps;

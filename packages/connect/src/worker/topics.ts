@@ -2,7 +2,10 @@
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedTopic, TopicConfig } from '@relevo/client';
-import { POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import {
+  PIPELINE_POSITIONS_SUFFIX,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
+} from '@relevo/domain/pipeline-status';
 import { timelineIdsOf } from '@relevo/domain/timeline';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
@@ -20,10 +23,11 @@ export interface TopicConstraints extends TopicShape {
 /** Segments are small, because the topics are read in full at each start and the active segment is not compacted. */
 const COMPACTED = { 'cleanup.policy': 'compact', 'segment.bytes': 1024 * 1024 };
 
-export async function prepareTopics(admin: Admin, pipeline: Pipeline): Promise<void> {
+export async function preparePipelineTopics(admin: Admin, pipeline: Pipeline): Promise<void> {
   const { id, direction, deadLetterTopic, logger } = pipeline;
-  await ensureTopic(admin, id + STATUS_SUFFIX, 1, COMPACTED);
-  if (direction === 'source') await ensureTopic(admin, id + POSITIONS_SUFFIX, 1, COMPACTED);
+  await ensureTopic(admin, id + PIPELINE_STATUS_TOPIC_SUFFIX, 1, COMPACTED);
+  if (direction === 'source')
+    await ensureTopic(admin, id + PIPELINE_POSITIONS_SUFFIX, 1, COMPACTED);
   if (deadLetterTopic !== undefined) await ensureTopic(admin, deadLetterTopic, 1);
   // A sink's missing topic is only a warning, because a source may create it later.
   for (const topic of direction === 'sink' ? pipeline.topics : [])

@@ -3,14 +3,14 @@
  * be stopped, so each call gets its own copy of the record, and a late result is dropped.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { BUSY_STATUSES, isFatal } from '../errors.ts';
+import { HTTP_BUSY_STATUSES, isFatal } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { applyTransform } from '../pipeline/user-code.ts';
-import type { Data, PipelineRecord, Transform } from '../pipeline/user-code.ts';
+import type { PipelineKeyOrValue, PipelineRecord, Transform } from '../pipeline/user-code.ts';
 import { retryDelayMs } from './task.ts';
-import type { TaskActivity } from './task-activity.ts';
+import type { PipelineTaskActivity } from './task-activity.ts';
 
-type Input = PipelineRecord<Data, Data> & { readonly offset?: number };
+type Input = PipelineRecord<PipelineKeyOrValue, PipelineKeyOrValue> & { readonly offset?: number };
 type Output = ReturnType<typeof applyTransform>;
 
 /** The codes with which Node.js reports a connection that could not be made, or has broken. */
@@ -18,26 +18,28 @@ const NO_CONNECTION =
   /^(ECONN(REFUSED|RESET)|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|ETIMEDOUT|EPIPE|UND_ERR_(CONNECT_TIMEOUT|SOCKET))$/;
 const CAUSES_MAX = 5;
 
-export class Transformer {
+export class PipelineTransformer {
   readonly #pipeline: Pipeline;
   readonly #transform: Transform;
   readonly #signal: AbortSignal;
-  readonly #activity: TaskActivity | undefined;
+  readonly #activity: PipelineTaskActivity | undefined;
 
   /** Returns undefined if the pipeline has no transform. `signal` ends a wait between two attempts. */
   static of(
     pipeline: Pipeline,
     signal: AbortSignal,
-    activity?: TaskActivity,
-  ): Transformer | undefined {
-    return pipeline.transform && new Transformer(pipeline, pipeline.transform, signal, activity);
+    activity?: PipelineTaskActivity,
+  ): PipelineTransformer | undefined {
+    return (
+      pipeline.transform && new PipelineTransformer(pipeline, pipeline.transform, signal, activity)
+    );
   }
 
   private constructor(
     pipeline: Pipeline,
     transform: Transform,
     signal: AbortSignal,
-    activity: TaskActivity | undefined,
+    activity: PipelineTaskActivity | undefined,
   ) {
     this.#pipeline = pipeline;
     this.#transform = transform;
@@ -109,7 +111,8 @@ function within<Result>(timeoutMs: number, result: Result | Promise<Result>): Pr
 }
 
 function copyOf(record: Input): Input {
-  const copy = (data: Data): Data => (data instanceof Uint8Array ? Buffer.from(data) : data);
+  const copy = (data: PipelineKeyOrValue): PipelineKeyOrValue =>
+    data instanceof Uint8Array ? Buffer.from(data) : data;
   const headers = record.headers.map(([name, data]) => [name, copy(data)] as const);
   return { ...record, key: copy(record.key), value: copy(record.value), headers };
 }
@@ -120,7 +123,7 @@ function isOutage(error: unknown, depth = 0): boolean {
   const field = (name: string): unknown => Reflect.get(error, name);
   return (
     NO_CONNECTION.test(String(field('code'))) ||
-    BUSY_STATUSES.has(field('status') ?? field('statusCode')) ||
+    HTTP_BUSY_STATUSES.has(field('status') ?? field('statusCode')) ||
     [field('cause'), field('response')].some((inner) => isOutage(inner, depth + 1))
   );
 }

@@ -28,7 +28,7 @@ interface Deps {
   readonly signal: AbortSignal;
 }
 
-export const sharedTargetError = (topic: string): FatalError =>
+export const sharedTableTruncateError = (topic: string): FatalError =>
   new FatalError(
     `a table in "${topic}" was truncated, but the target also has rows of other tables. Give each table a pipeline and a target of its own, or delete its rows yourself and set "onTruncate: ignore"`,
   );
@@ -74,7 +74,7 @@ async function lastBefore(
       if (record.value === null && last === record.offset - 1) last++;
       if (origin === undefined) continue;
       if (origin.table !== truncation.table) {
-        if (await converter.keeps(record)) throw sharedTargetError(range.topic);
+        if (await converter.keeps(record)) throw sharedTableTruncateError(range.topic);
       } else if (isBefore(origin, truncation)) last = record.offset;
       // Stop at the first change made after the TRUNCATE. Do not stop at a row from a table copy
       // (op 'r'), because changes from before the TRUNCATE can still follow it in the partition.

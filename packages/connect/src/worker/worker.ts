@@ -12,20 +12,20 @@ import {
   withUnfinishedWork,
 } from '@relevo/client/internal';
 import type { Activity } from '@relevo/client/internal';
-import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { PIPELINE_GROUP_SUFFIX, PIPELINE_POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { FatalError, isFatal } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
-import { ConflictingWorkerError, TargetGuard } from '../targets/guard.ts';
-import { memberName } from '../targets/review.ts';
+import { ConflictingWorkerError, PipelineTargetGuard } from '../targets/guard.ts';
+import { pipelineWorkerMemberName } from '../targets/review.ts';
 import { TransactionalCommitter } from './committer.ts';
 import { SinkTask } from './sink-task.ts';
 import { runSource } from './source-task.ts';
-import { StatusWriter } from './status-writer.ts';
+import { PipelineStatusWriter } from './status-writer.ts';
 import { StallLog, taskStatusOf } from './task-status.ts';
-import { Task } from './task.ts';
+import { PipelineTask } from './task.ts';
 import type { TaskDeps } from './task.ts';
-import { prepareTopics } from './topics.ts';
+import { preparePipelineTopics } from './topics.ts';
 
 const TRANSACTION_TIMEOUT_MS = 30_000;
 /** How long a task may take to commit what it has, before its partition goes to another worker. */
@@ -58,14 +58,14 @@ export async function runPipeline(
   options: RunOptions = {},
 ): Promise<void> {
   const producer = relevo.producer({ maxRecordBytes: BATCH_BYTES_MAX, deliveryTimeoutMs: 30_000 });
-  const guard = new TargetGuard(relevo, pipeline, producer);
+  const guard = new PipelineTargetGuard(relevo, pipeline, producer);
   try {
     if (!runsOn(pipeline, options.host))
       throw new FatalError(
         'it belongs to another host; run it there, or name this one with --host',
       );
     const waiting = { signal: options.signal, logger: pipeline.logger };
-    await retryUntilAvailable(relevo, waiting, () => prepareTopics(relevo.admin, pipeline));
+    await retryUntilAvailable(relevo, waiting, () => preparePipelineTopics(relevo.admin, pipeline));
     const isStopped = (): boolean => options.signal?.aborted === true;
     if (isStopped()) return;
     let worker: Worker | undefined;
@@ -117,30 +117,30 @@ class Worker {
   readonly #producer: Producer;
   readonly #signal: AbortSignal | undefined;
   readonly #deps: TaskDeps;
-  readonly #status: StatusWriter;
-  readonly #tasks = new Map<Task, Promise<void>>();
+  readonly #status: PipelineStatusWriter;
+  readonly #tasks = new Map<PipelineTask, Promise<void>>();
   readonly #closed = deferred<void>();
   #failure: { readonly error: unknown } | undefined;
-  #lastEnded: Task | undefined;
+  #lastEnded: PipelineTask | undefined;
 
   constructor(
     relevo: Relevo,
     pipeline: Pipeline,
-    { producer, guard }: { readonly producer: Producer; readonly guard: TargetGuard },
+    { producer, guard }: { readonly producer: Producer; readonly guard: PipelineTargetGuard },
     { signal, onStatus }: RunOptions,
   ) {
     this.#relevo = relevo;
     this.#pipeline = pipeline;
     this.#producer = producer;
     this.#signal = signal;
-    this.#status = new StatusWriter(pipeline, producer, onStatus);
+    this.#status = new PipelineStatusWriter(pipeline, producer, onStatus);
     const member = memberFactoryOf(relevo)({
-      group: pipeline.id + GROUP_SUFFIX,
-      name: memberName(pipeline, Date.now()),
+      group: pipeline.id + PIPELINE_GROUP_SUFFIX,
+      name: pipelineWorkerMemberName(pipeline, Date.now()),
       topics: new Map(
         pipeline.direction === 'sink'
           ? pipeline.topics.map((topic) => [topic, pipeline.from])
-          : [[pipeline.id + POSITIONS_SUFFIX, 'earliest']],
+          : [[pipeline.id + PIPELINE_POSITIONS_SUFFIX, 'earliest']],
       ),
       transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
       onOutOfRange: 'error',
@@ -207,7 +207,7 @@ class Worker {
   }
 
   /** A task whose call hangs outlives its partition, and then holds nothing up. */
-  #openTasks(): Task[] {
+  #openTasks(): PipelineTask[] {
     return [...this.#tasks.keys()].filter(({ partition }) => partition.isOpen);
   }
 
@@ -225,7 +225,7 @@ class Worker {
     return partHealthOf(this.#pipeline.id, this.#deps.member.activity()).problems;
   }
 
-  #writeStatus(task: Task, problems: readonly HealthProblem[] = []): void {
+  #writeStatus(task: PipelineTask, problems: readonly HealthProblem[] = []): void {
     this.#status.write(task, taskStatusOf(this.#pipeline, task, problems));
   }
 
@@ -237,7 +237,7 @@ class Worker {
       );
       if (this.#failure !== undefined || earlier.some(([{ partition }]) => partition.isOpen))
         continue;
-      const task = new Task(this.#pipeline, owned, this.#deps);
+      const task = new PipelineTask(this.#pipeline, owned, this.#deps);
       this.#tasks.set(
         task,
         endOf(earlier).then(() => this.#run(task)),
@@ -245,7 +245,7 @@ class Worker {
     }
   }
 
-  async #run(task: Task): Promise<void> {
+  async #run(task: PipelineTask): Promise<void> {
     const pipeline = this.#pipeline;
     try {
       await task.run(
@@ -273,7 +273,7 @@ class Worker {
     await this.#deps.committer.settle().catch(() => undefined);
   }
 
-  #fail(error: unknown, task: Task | undefined): void {
+  #fail(error: unknown, task: PipelineTask | undefined): void {
     const { logger, member } = this.#deps;
     const isDisplaced = error instanceof ConflictingWorkerError;
     if (this.#failure === undefined && !isDisplaced)
@@ -287,7 +287,7 @@ class Worker {
 }
 
 /** Waits up to FINISH_MS for the tasks to end, so that a connector that hangs does not block the group. */
-const endOf = (tasks: readonly [Task, Promise<void>][]): Promise<unknown> =>
+const endOf = (tasks: readonly [PipelineTask, Promise<void>][]): Promise<unknown> =>
   Promise.race([
     Promise.all(tasks.map(([, ended]) => ended)),
     sleep(FINISH_MS, undefined, { ref: false }),
@@ -295,6 +295,6 @@ const endOf = (tasks: readonly [Task, Promise<void>][]): Promise<unknown> =>
 
 function explained(error: RelevoError, { id }: Pipeline): Error {
   if (error.code !== 'OFFSET_OUT_OF_RANGE') return error;
-  const advice = `"relevo connect reset" makes ${id} begin anew, and copy the records of all partitions again. If a failover has rewound the topic, set the group ${id + GROUP_SUFFIX} to the fork with "relevo group reset-offsets" instead`;
+  const advice = `"relevo connect reset" makes ${id} begin anew, and copy the records of all partitions again. If a failover has rewound the topic, set the group ${id + PIPELINE_GROUP_SUFFIX} to the fork with "relevo group reset-offsets" instead`;
   return new FatalError(`records that it needs are gone (${error.message}). ${advice}`);
 }

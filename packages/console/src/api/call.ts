@@ -1,18 +1,22 @@
-import type { Input, Output, Problem } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpRouteOutput, HttpProblemDetails } from '@relevo/http-api/api';
 import { brokerCount, currentBroker, switchToNextBroker, type BrokerTarget } from './brokers.ts';
 import { bearerToken, usesCertificate } from './credentials.ts';
-import { ROUTES, type Name } from './routes.ts';
+import { ROUTES, type ApiRouteName } from './routes.ts';
 
 const HEARTBEAT_TIMEOUT_MS = 5_000;
 const TIMEOUT_MS = 60_000;
 /** The POST routes that change nothing, and so are safe to retry. */
-const HARMLESS: readonly Name[] = ['checkRights', 'searchRecords', 'createSession'];
+const HARMLESS: readonly ApiRouteName[] = ['checkRights', 'searchRecords', 'createSession'];
 
 export class ApiError extends Error {
   readonly status: number;
   readonly retriable: boolean;
 
-  constructor({ status, detail, retriable }: Pick<Problem, 'status' | 'detail' | 'retriable'>) {
+  constructor({
+    status,
+    detail,
+    retriable,
+  }: Pick<HttpProblemDetails, 'status' | 'detail' | 'retriable'>) {
     super(detail);
     this.status = status;
     this.retriable = retriable;
@@ -26,11 +30,11 @@ interface Options {
 }
 
 /** Calls a route. If the broker does not answer, the others are tried, unless that could make a change twice. */
-export async function callApi<Route extends Name>(
+export async function callApi<Route extends ApiRouteName>(
   name: Route,
-  input: Input<Route>,
+  input: HttpRouteInput<Route>,
   options: Options = {},
-): Promise<Output<Route>> {
+): Promise<HttpRouteOutput<Route>> {
   const mayRepeat =
     ROUTES[name][0] === 'GET' ||
     HARMLESS.includes(name) ||
@@ -45,7 +49,7 @@ export async function callApi<Route extends Name>(
         ...options,
         signal: either(late, options.signal),
       });
-      return (await response.json()) as Output<Route>;
+      return (await response.json()) as HttpRouteOutput<Route>;
     } catch (error) {
       if (error instanceof ApiError || options.signal?.aborted) throw error;
       switchToNextBroker(line);
@@ -61,10 +65,10 @@ export async function callApi<Route extends Name>(
 }
 
 /** One request to one broker. An `ApiError` is the broker's answer; any other error means that there was none. */
-export async function sendRequest<Route extends Name>(
+export async function sendRequest<Route extends ApiRouteName>(
   line: BrokerTarget,
   name: Route,
-  input: Input<Route>,
+  input: HttpRouteInput<Route>,
   { signal, headers, body }: Options,
 ): Promise<Response> {
   const [method, template] = ROUTES[name];
@@ -98,7 +102,7 @@ export async function sendRequest<Route extends Name>(
   if (!response.headers.get('Content-Type')?.includes('problem+json')) {
     throw new Error(`something other than a broker answered with ${response.status}`);
   }
-  throw new ApiError((await response.json()) as Problem);
+  throw new ApiError((await response.json()) as HttpProblemDetails);
 }
 
 export const asError = (thrown: unknown): Error =>

@@ -1,5 +1,5 @@
 /** Server-sent events, read with fetch: `EventSource` can neither log in nor change its broker. */
-import type { Input, Problem } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpProblemDetails } from '@relevo/http-api/api';
 import { currentBroker, switchToNextBroker } from './brokers.ts';
 import { ApiError, sleep, sendRequest } from './call.ts';
 
@@ -13,7 +13,7 @@ interface Listener {
 
 /** Follows a topic until the signal aborts. Rejects only if a retry cannot help. */
 export async function followTopic(
-  input: Input<'followRecords'>,
+  input: HttpRouteInput<'followRecords'>,
   { signal, onRecord, onConnected }: Listener,
 ): Promise<void> {
   const headers: Record<string, string> = {};
@@ -25,7 +25,7 @@ export async function followTopic(
     try {
       const response = await sendRequest(line, 'followRecords', input, { signal, headers });
       for await (const { event = 'message', id, data } of eventsOf(response)) {
-        if (event === 'problem') throw new ApiError(JSON.parse(data ?? '') as Problem);
+        if (event === 'problem') throw new ApiError(JSON.parse(data ?? '') as HttpProblemDetails);
         if (event === 'ready') onConnected(true);
         if (event === 'message' && data !== undefined) pending.push(data);
         if (id === undefined) continue;

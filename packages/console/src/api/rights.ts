@@ -1,10 +1,10 @@
-import { CLUSTER_NAME, type Action, type Right } from '@relevo/base/rights';
-import type { Output } from '@relevo/http-api/api';
+import { ACL_CLUSTER_RESOURCE_NAME, type Action, type Right } from '@relevo/base/rights';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import { useQuery, type Query } from './use-query.ts';
+import { useQuery, type ApiQueryState } from './use-query.ts';
 
-export type Session = NonNullable<Output<'describeSession'>['session']>;
+export type Session = NonNullable<HttpRouteOutput<'describeSession'>['session']>;
 
 export const SessionContext = createContext<Session | undefined>(undefined);
 
@@ -13,7 +13,7 @@ export const useClusterName = (): string | undefined => useContext(SessionContex
 export const clusterRight = (action: Action): Right => ({
   action,
   type: 'cluster',
-  name: CLUSTER_NAME,
+  name: ACL_CLUSTER_RESOURCE_NAME,
 });
 export const topicRight = (action: Action, name: string): Right => ({
   action,
@@ -33,7 +33,7 @@ export const describeRight = ({ action, type, name }: Right): string =>
  * Whether the user has any of these rights (true if none are given). Views check this before they
  * send a request, because a denied request would appear in the audit log.
  */
-export function useHasRight(...rights: Right[]): Query<boolean> {
+export function useHasRight(...rights: Right[]): ApiQueryState<boolean> {
   const mustAsk = useContext(SessionContext)?.aclMode === 'enforce' && rights.length > 0;
   const { data, error } = useQuery('checkRights', mustAsk ? { rights } : undefined, 0);
   return mustAsk ? { data: data?.allowed.includes(true), error } : { data: true };

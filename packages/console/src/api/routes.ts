@@ -1,7 +1,7 @@
 /** The routes that the console uses. They are type-checked against the API without bundling its schemas. */
 import type { RouteName, Routes } from '@relevo/http-api/api';
 
-export type Name = keyof typeof ROUTES;
+export type ApiRouteName = keyof typeof ROUTES;
 
 export const ROUTES = {
   describeCluster: ['GET', '/v1/cluster'],

@@ -1,10 +1,10 @@
-import type { Input, Output } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { createContext } from 'preact';
 import { useContext, useLayoutEffect, useState } from 'preact/hooks';
 import { Store, useStore } from '../lib/store.ts';
 import { ApiError, asError, callApi, isForbidden, isRetriable, sleep } from './call.ts';
 import { bearerToken } from './credentials.ts';
-import type { Name } from './routes.ts';
+import type { ApiRouteName } from './routes.ts';
 
 const RETRY_MS = 500;
 /** Retriable errors are hidden for this long, so that a failover shows no error. */
@@ -12,7 +12,7 @@ const QUIET_MS = 4_000;
 const ANSWERS_MAX = 50;
 
 /** The state of an API request. It is loading if neither field is set. After an error, `data` is the last answer. */
-export interface Query<Data> {
+export interface ApiQueryState<Data> {
   readonly data?: Data | undefined;
   /** When `data` arrived, by the browser's clock. */
   readonly answeredMs?: number | undefined;
@@ -22,11 +22,11 @@ export interface Query<Data> {
 /** The heartbeat's error while no broker answers. It marks all polled data as old, without waiting for each query to fail. */
 export const OutageContext = createContext<Error | undefined>(undefined);
 
-export const isNotFound = ({ error }: Query<unknown>): boolean =>
+export const isNotFound = ({ error }: ApiQueryState<unknown>): boolean =>
   error instanceof ApiError && error.status === 404;
 
 /** Caches recent answers, so that a view that the user returns to shows its data at once. */
-const answers = new Map<string, Query<unknown>>();
+const answers = new Map<string, ApiQueryState<unknown>>();
 /** The requests in flight. Components that make the same query share one. */
 const running = new Map<string, Promise<unknown>>();
 const generation = new Store(0);
@@ -39,17 +39,17 @@ export function refreshQueries(): void {
 }
 
 /** Polls an API route every `everyMs` (0: once) while the tab is visible. Does nothing if `input` is undefined. */
-export function useQuery<Route extends Name>(
+export function useQuery<Route extends ApiRouteName>(
   name: Route,
-  input: Input<Route> | undefined,
+  input: HttpRouteInput<Route> | undefined,
   everyMs = 3_000,
-): Query<Output<Route>> {
+): ApiQueryState<HttpRouteOutput<Route>> {
   const key = JSON.stringify([name, input, useStore(bearerToken)]);
-  const [state, setState] = useState<Query<unknown> & { key: string }>({ key: '' });
+  const [state, setState] = useState<ApiQueryState<unknown> & { key: string }>({ key: '' });
 
   useLayoutEffect(() => {
     let isWanted = true;
-    const poll = async (given: Input<Route>): Promise<void> => {
+    const poll = async (given: HttpRouteInput<Route>): Promise<void> => {
       let failingSinceMs: number | undefined;
       while (isWanted) {
         const startMs = performance.now();
@@ -76,12 +76,17 @@ export function useQuery<Route extends Name>(
     return () => void (isWanted = false);
   }, [key, everyMs, useStore(generation)]);
 
-  const query = (state.key === key ? state : (answers.get(key) ?? {})) as Query<Output<Route>>;
+  const query = (state.key === key ? state : (answers.get(key) ?? {})) as ApiQueryState<
+    HttpRouteOutput<Route>
+  >;
   const outage = useContext(OutageContext);
   return outage && input !== undefined && everyMs > 0 ? { ...query, error: outage } : query;
 }
 
-async function shared(key: string, request: () => Promise<unknown>): Promise<Query<unknown>> {
+async function shared(
+  key: string,
+  request: () => Promise<unknown>,
+): Promise<ApiQueryState<unknown>> {
   const answer = running.get(key) ?? request().finally(() => running.delete(key));
   running.set(key, answer);
   const query = { data: await answer, answeredMs: Date.now() };

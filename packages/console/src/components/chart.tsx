@@ -1,9 +1,9 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
-import { formatTimeOfDay, UNKNOWN, formatZoneOffset } from '../lib/format.ts';
+import { formatTimeOfDay, UNKNOWN_VALUE_TEXT, formatZoneOffset } from '../lib/format.ts';
 import { useStore } from '../lib/store.ts';
-import { colorOf, theme } from '../lib/theme.ts';
+import { themeColorOf, theme } from '../lib/theme.ts';
 import { useWidth } from '../lib/use-width.ts';
 import { Card } from './layout.tsx';
 
@@ -43,7 +43,7 @@ export function Chart(props: ChartProps): VNode {
     const value = values.at(pointed ?? -1);
     return (
       <span class={`key line-${index}`}>
-        {label} <b>{value == null ? UNKNOWN : format(value)}</b>
+        {label} <b>{value == null ? UNKNOWN_VALUE_TEXT : format(value)}</b>
       </span>
     );
   });
@@ -66,12 +66,12 @@ export function Chart(props: ChartProps): VNode {
 
 function optionsOf({ lines, format, steps }: ChartProps, width: number): uPlot.Options {
   const axis = {
-    stroke: colorOf('muted'),
+    stroke: themeColorOf('muted'),
     font: `11px ${getComputedStyle(document.body).fontFamily}`,
     ticks: { show: false },
   };
   const series = Object.keys(lines).map((_, index): uPlot.Series => {
-    const stroke = colorOf(`line-${index}`);
+    const stroke = themeColorOf(`line-${index}`);
     return { stroke, fill: `${stroke}14`, width: 1.5, points: { show: false } };
   });
   return {
@@ -96,7 +96,7 @@ function optionsOf({ lines, format, steps }: ChartProps, width: number): uPlot.O
         ...axis,
         size: 62,
         space: 24,
-        grid: { stroke: colorOf('border'), width: 1 },
+        grid: { stroke: themeColorOf('border'), width: 1 },
         values: (_, ticks) => ticks.map(format),
         ...(steps && { incrs: steps }),
       },

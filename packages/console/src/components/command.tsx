@@ -8,7 +8,7 @@ import type { ChildrenProps } from './layout.tsx';
 const COMMAND = new RegExp(String.raw`\b${CLUSTER_COMMAND_PATTERN}\b`, 'g');
 
 /** Shows text, such as a broker's advice, and adds the connection to each command in it. */
-export function WithConnection({ children }: ChildrenProps): VNode {
+export function TextWithCliConnection({ children }: ChildrenProps): VNode {
   const options = useContext(SessionContext)?.commandOptions;
   const complete = (text: string): string =>
     options === undefined ? text : text.replace(COMMAND, (words) => `${words} ${options}`);
@@ -18,10 +18,10 @@ export function WithConnection({ children }: ChildrenProps): VNode {
 }
 
 /** Shows a command, or any other code. */
-export function Command({ children }: ChildrenProps): VNode {
+export function CommandSnippet({ children }: ChildrenProps): VNode {
   return (
     <code>
-      <WithConnection>{children}</WithConnection>
+      <TextWithCliConnection>{children}</TextWithCliConnection>
     </code>
   );
 }

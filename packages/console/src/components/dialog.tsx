@@ -7,7 +7,7 @@ import { refreshQueries } from '../api/use-query.ts';
 import { plural } from '../lib/format.ts';
 import { usePath } from '../lib/router.ts';
 import { Store, useStore } from '../lib/store.ts';
-import { useRepeatGuard } from '../lib/use-repeat-guard.ts';
+import { useDoubleSubmitGuard } from '../lib/use-repeat-guard.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
 import { Field, formFieldsOf, useSubmit, type FormFields } from './fields.tsx';
 import type { ChildrenProps } from './layout.tsx';
@@ -116,7 +116,7 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   const [typed, setTyped] = useState('');
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const [step, setStep] = useState(0);
-  const guard = useRepeatGuard(step);
+  const guard = useDoubleSubmitGuard(step);
   useLayoutEffect(() => setTyped(''), [confirm, step]);
   // Each step takes the focus off the button, so that the key that began it does not also end it.
   useLayoutEffect(() => dialog.current?.querySelector<HTMLElement>('.preview')?.focus(), [step]);

@@ -2,8 +2,8 @@
 import type { VNode } from 'preact';
 import { useId, useState } from 'preact/hooks';
 import { asError } from '../api/call.ts';
-import { ZONE_NAME } from '../lib/format.ts';
-import { setParams, useParams } from '../lib/router.ts';
+import { LOCAL_TIME_ZONE_NAME } from '../lib/format.ts';
+import { setUrlParams, useParams } from '../lib/router.ts';
 
 /** Reads a field by its name. A missing one is empty. */
 export type FormFields = (name: string) => string;
@@ -35,7 +35,9 @@ export function Field({ label, hint, rows, ...rest }: FieldProps): VNode {
   };
   return (
     <div class="field">
-      <label for={id}>{rest.type === 'datetime-local' ? `${label} (${ZONE_NAME})` : label}</label>
+      <label for={id}>
+        {rest.type === 'datetime-local' ? `${label} (${LOCAL_TIME_ZONE_NAME})` : label}
+      </label>
       {rows === undefined ? <input {...attributes} /> : <textarea rows={rows} {...attributes} />}
       {hint && <small id={`${id}-hint`}>{hint}</small>}
     </div>
@@ -86,14 +88,14 @@ export function Checkbox({
   );
 }
 
-export function Toggle({ label, param }: { label: string; param: string }): VNode {
+export function UrlParamToggle({ label, param }: { label: string; param: string }): VNode {
   const isOn = useParams()(param) !== '';
   return (
     <label class="check">
       <input
         type="checkbox"
         checked={isOn}
-        onChange={() => setParams({ [param]: isOn ? '' : 'on' })}
+        onChange={() => setUrlParams({ [param]: isOn ? '' : 'on' })}
       />
       {label}
     </label>
@@ -109,7 +111,7 @@ export function SearchFilter({ label }: { label: string }): VNode {
       placeholder={label}
       aria-keyshortcuts="/"
       value={useParams()('q')}
-      onInput={(event) => setParams({ q: event.currentTarget.value, page: '' })}
+      onInput={(event) => setUrlParams({ q: event.currentTarget.value, page: '' })}
     />
   );
 }

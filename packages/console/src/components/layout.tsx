@@ -1,7 +1,7 @@
 import { Fragment, type ComponentChildren, type VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { useClusterName } from '../api/rights.ts';
-import type { Query } from '../api/use-query.ts';
+import type { ApiQueryState } from '../api/use-query.ts';
 import { formatDuration } from '../lib/format.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
 
@@ -16,7 +16,7 @@ interface PageProps extends ChildrenProps {
   /** The breadcrumb links to this page's parent pages. */
   readonly above?: readonly (readonly [label: string, path: string])[];
   /** The query that `status` comes from. While it fails, the age of its last answer is shown instead. */
-  readonly query?: Query<unknown>;
+  readonly query?: ApiQueryState<unknown>;
   readonly status?: ComponentChildren;
   readonly actions?: ComponentChildren;
 }

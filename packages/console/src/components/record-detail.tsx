@@ -2,9 +2,9 @@ import type { ApiRecord } from '@relevo/http-api/api';
 import type { ComponentChildren, VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { formatBytes, formatRecordTime } from '../lib/format.ts';
-import { schemaPath, setParams, useParams } from '../lib/router.ts';
+import { schemaPath, setUrlParams, useParams } from '../lib/router.ts';
 import { bytesOf, hex, hexDump, indentJson, isJson, displayKey } from '../lib/values.ts';
-import { markSpaces } from '../lib/visible.ts';
+import { markInvisibleSpaces } from '../lib/visible.ts';
 import { Badge, type ChildrenProps } from './layout.tsx';
 
 const SHOWN_BYTES_MAX = 64 * 1024;
@@ -102,7 +102,7 @@ export function InlineBytes({
           {hex(bytesOf(start, encoding)) + more}
         </>
       ) : (
-        markSpaces(start + more, isKey)
+        markInvisibleSpaces(start + more, isKey)
       )}
     </code>
   );
@@ -142,7 +142,7 @@ function Value({ record, value }: { record: ApiRecord; value: string }): VNode {
           {formats.map((name) => (
             <button
               aria-pressed={name === format}
-              onClick={() => setParams({ format: name.toLowerCase() })}
+              onClick={() => setUrlParams({ format: name.toLowerCase() })}
             >
               {name}
             </button>

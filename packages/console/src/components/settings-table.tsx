@@ -4,9 +4,9 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { asError } from '../api/call.ts';
 import { useParams } from '../lib/router.ts';
-import { apiValue, withUnit } from '../lib/setting-values.ts';
+import { settingValueForApi, settingUnitSuffix } from '../lib/setting-values.ts';
 import { DialogButton, Dialog, type DialogOutcome } from './dialog.tsx';
-import { Checkbox, Field, Toggle, type FormFields } from './fields.tsx';
+import { Checkbox, Field, UrlParamToggle, type FormFields } from './fields.tsx';
 import { Badge } from './layout.tsx';
 import { EmptyState, Notice, withCodeSpans } from './states.tsx';
 import { Table } from './table.tsx';
@@ -38,7 +38,7 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
     <Table
       label="Settings"
       rows={settings.filter(({ isDefault }) => showsAll || !isDefault)}
-      tools={<Toggle label="Only changed" param="changed" />}
+      tools={<UrlParamToggle label="Only changed" param="changed" />}
       empty={
         settings.length === 0 ? (
           <EmptyState title="You may not see the settings">
@@ -69,7 +69,7 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
           cell: (row) => (
             <>
               {row.value === '' ? <i>none</i> : <code>{row.value}</code>}{' '}
-              <small>{withUnit(row.name, row.value)}</small>
+              <small>{settingUnitSuffix(row.name, row.value)}</small>
             </>
           ),
         },
@@ -100,7 +100,9 @@ function EditSetting({
   const [edited, setEdited] = useState({ typed: value, unsets: false });
   const run = async (fields: FormFields): Promise<DialogOutcome> => {
     const { warnings } = await alter(
-      fields('unset') ? { unset: [name] } : { set: { [name]: apiValue(name, fields('value')) } },
+      fields('unset')
+        ? { unset: [name] }
+        : { set: { [name]: settingValueForApi(name, fields('value')) } },
     );
     return { done: `Changed ${name}.`, warnings };
   };
@@ -130,8 +132,8 @@ function meaningOf(
   typed: string,
 ): { hint: string | undefined; loss: string | undefined } {
   try {
-    const after = apiValue(name, typed);
-    const unit = withUnit(name, after);
+    const after = settingValueForApi(name, typed);
+    const unit = settingUnitSuffix(name, after);
     return {
       hint: unit && `Understood as ${after} ${unit}.`,
       loss: retentionReductionText({ name, before, after }),

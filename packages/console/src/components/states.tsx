@@ -4,9 +4,9 @@ import type { Right } from '@relevo/base/rights';
 import { createContext, type ComponentChildren, type VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { describeRight, useHasRight } from '../api/rights.ts';
-import { refreshQueries, type Query } from '../api/use-query.ts';
+import { refreshQueries, type ApiQueryState } from '../api/use-query.ts';
 import { formatTime } from '../lib/format.ts';
-import { Command, WithConnection } from './command.tsx';
+import { CommandSnippet, TextWithCliConnection } from './command.tsx';
 import type { ChildrenProps, Tone } from './layout.tsx';
 
 export function EmptyState({ title, children }: ChildrenProps & { title: string }): VNode {
@@ -21,13 +21,15 @@ export function EmptyState({ title, children }: ChildrenProps & { title: string 
 export function Notice({ tone, children }: ChildrenProps & { tone: Tone }): VNode {
   return (
     <p class={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
-      <WithConnection>{children}</WithConnection>
+      <TextWithCliConnection>{children}</TextWithCliConnection>
     </p>
   );
 }
 
 export const withCodeSpans = (note: string): ComponentChildren =>
-  note.split('`').map((part, index) => (index % 2 === 0 ? part : <Command>{part}</Command>));
+  note
+    .split('`')
+    .map((part, index) => (index % 2 === 0 ? part : <CommandSnippet>{part}</CommandSnippet>));
 
 /** The error that an enclosing `WhenLoaded` shows, so that an outage is reported once. */
 const ShownError = createContext<Error | undefined>(undefined);
@@ -36,7 +38,7 @@ export function WhenLoaded<Data>({
   query: { data, answeredMs, error },
   children,
 }: {
-  query: Query<Data>;
+  query: ApiQueryState<Data>;
   children: (data: Data) => ComponentChildren;
 }): VNode {
   const shownError = useContext(ShownError);
@@ -63,7 +65,7 @@ export function WhenLoaded<Data>({
     <div class="empty" role="alert">
       <strong>This could not be loaded</strong>
       <div>
-        <WithConnection>{error.message}</WithConnection>
+        <TextWithCliConnection>{error.message}</TextWithCliConnection>
       </div>
       <button type="button" onClick={refreshQueries}>
         Try again

@@ -1,6 +1,6 @@
 import type { ComponentChildren, VNode } from 'preact';
-import { formatCount, UNKNOWN } from '../lib/format.ts';
-import { setParams, useParams } from '../lib/router.ts';
+import { formatCount, UNKNOWN_VALUE_TEXT } from '../lib/format.ts';
+import { setUrlParams, useParams } from '../lib/router.ts';
 import { Columns, type Column } from './columns.tsx';
 import { SearchFilter } from './fields.tsx';
 import { EmptyState } from './states.tsx';
@@ -28,7 +28,7 @@ export function Table<Row>(props: TableProps<Row>): VNode {
   const found = arrange(rows, columns, { filter: id === undefined ? param('q') : '', sort });
   const pages = Math.ceil(found.length / PAGE_ROWS);
   const page = Math.max(1, Math.min(Number(param(pageParam)) || 1, pages));
-  const turn = (step: number) => (): void => setParams({ [pageParam]: String(page + step) });
+  const turn = (step: number) => (): void => setUrlParams({ [pageParam]: String(page + step) });
   const heading = ({ title, value, kind }: Column<Row>): VNode => (
     <th
       class={kind}
@@ -38,7 +38,7 @@ export function Table<Row>(props: TableProps<Row>): VNode {
         <button
           type="button"
           onClick={() =>
-            setParams({ [sortParam]: sort === title ? `-${title}` : title, [pageParam]: '' })
+            setUrlParams({ [sortParam]: sort === title ? `-${title}` : title, [pageParam]: '' })
           }
         >
           {title}
@@ -71,7 +71,7 @@ export function Table<Row>(props: TableProps<Row>): VNode {
                 <tr>
                   {columns.map(({ title, kind, cell, value }) => (
                     <td class={kind} data-title={title}>
-                      {(cell ?? value)?.(row) ?? UNKNOWN}
+                      {(cell ?? value)?.(row) ?? UNKNOWN_VALUE_TEXT}
                     </td>
                   ))}
                 </tr>

@@ -1,5 +1,5 @@
 /** Formats numbers, sizes and times for display. Times are in the local time zone, and name it. */
-export const UNKNOWN = '–';
+export const UNKNOWN_VALUE_TEXT = '–';
 
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
@@ -12,7 +12,7 @@ const TIME_UNITS = [
 ] as const;
 
 export const formatCount = (value: number | undefined): string =>
-  value === undefined ? UNKNOWN : WHOLE.format(value);
+  value === undefined ? UNKNOWN_VALUE_TEXT : WHOLE.format(value);
 
 export const formatCompact = (value: number): string => SHORT.format(value);
 
@@ -20,26 +20,26 @@ export const plural = (value: number, noun: string): string =>
   `${formatCount(value)} ${noun}${value === 1 ? '' : 's'}`;
 
 export function formatBytes(value: number | undefined): string {
-  if (value === undefined) return UNKNOWN;
+  if (value === undefined) return UNKNOWN_VALUE_TEXT;
   const power = Math.min(Math.floor(Math.log2(Math.max(value, 1)) / 10), BYTE_UNITS.length - 1);
   return `${rounded(value / 1024 ** power)} ${BYTE_UNITS[power]}`;
 }
 
 export function formatDuration(ms: number | undefined): string {
-  if (ms === undefined || ms < 0) return UNKNOWN;
+  if (ms === undefined || ms < 0) return UNKNOWN_VALUE_TEXT;
   const [unit, unitMs] = TIME_UNITS.find(([, size]) => ms >= size) ?? ['ms', 1];
   return `${rounded(ms / unitMs)} ${unit}`;
 }
 
 export function formatTrend(perSecond: number | undefined): string {
-  if (perSecond === undefined) return UNKNOWN;
+  if (perSecond === undefined) return UNKNOWN_VALUE_TEXT;
   return Math.abs(perSecond) < 0.05
     ? 'steady'
     : `${perSecond > 0 ? '↑' : '↓'} ${formatCompact(rounded(Math.abs(perSecond)))}/s`;
 }
 
 /** The browser's time zone, such as `Europe/Berlin`. */
-export const ZONE_NAME = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+export const LOCAL_TIME_ZONE_NAME = new Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** Formats the local zone's offset at a time, as `UTC`, `UTC-8` or `UTC+5:30`. */
 export function formatZoneOffset(ms: number): string {
@@ -68,7 +68,7 @@ export const formatTimeOfDay = (ms: number): string => localTime(ms).slice(11, 1
 
 /** Formats a local time, and leaves out the date if it is today. */
 export function formatTime(ms: number | undefined): string {
-  if (ms === undefined || ms <= 0) return UNKNOWN;
+  if (ms === undefined || ms <= 0) return UNKNOWN_VALUE_TEXT;
   const isToday = new Date(ms).toDateString() === new Date().toDateString();
   return `${isToday ? formatTimeOfDay(ms) : localTime(ms).slice(0, 19)} ${formatZoneOffset(ms)}`;
 }

@@ -1,7 +1,8 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import { formatCount } from './format.ts';
 
-export type PartitionPlacement = Output<'listPartitions'>['topics'][number]['partitions'][number];
+export type PartitionPlacement =
+  HttpRouteOutput<'listPartitions'>['topics'][number]['partitions'][number];
 
 /** The label of each replica role. The keys are also the names of CSS colors. */
 export const REPLICA_ROLE_LABELS = {

@@ -22,7 +22,7 @@ export function navigate(to: string): void {
 }
 
 /** Changes URL parameters; an empty value removes one. With `isStep`, the back button undoes the change. */
-export function setParams(changes: Readonly<Record<string, string>>, isStep = false): void {
+export function setUrlParams(changes: Readonly<Record<string, string>>, isStep = false): void {
   const url = new URL(location.href);
   for (const [name, value] of Object.entries(changes)) {
     if (value === '') url.searchParams.delete(name);

@@ -17,7 +17,7 @@ export function toggleTheme(): void {
 }
 
 /** A color of styles/base.css, for drawing on a canvas. */
-export const colorOf = (name: string): string =>
+export const themeColorOf = (name: string): string =>
   getComputedStyle(document.documentElement).getPropertyValue(`--${name}`);
 
 function apply(): void {

@@ -11,7 +11,7 @@ interface Guard {
  * form. They ignore a held Enter, the second click of a double click, and Enter in a field if
  * nothing was entered during this `step` of the dialog.
  */
-export const useRepeatGuard = (step: number): Guard =>
+export const useDoubleSubmitGuard = (step: number): Guard =>
   useMemo((): Guard => {
     let isEdited = false;
     return {

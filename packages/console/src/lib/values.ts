@@ -1,8 +1,8 @@
 /** The JSON, text and hex views of a value. */
-import { guessTypedKey, typedKeyOf, type TypedKey } from '@relevo/domain/typed-key';
+import { guessTypedKey, typedKeyOf, type TypedRecordKey } from '@relevo/domain/typed-key';
 import type { ApiRecord } from '@relevo/http-api/api';
 
-export interface Token {
+export interface JsonSyntaxToken {
   readonly kind: 'name' | 'string' | 'literal' | 'mark';
   readonly text: string;
 }
@@ -21,11 +21,11 @@ export function isJson(text: string): boolean {
 }
 
 /** Indents JSON, or its beginning. Only white space changes, so numbers keep all their digits. */
-export function indentJson(json: string): Token[] {
+export function indentJson(json: string): JsonSyntaxToken[] {
   let depth = 0;
   const newLine = (step: number): string =>
     `\n${'  '.repeat(Math.max(0, Math.min((depth += step), INDENTS_MAX)))}`;
-  return (json.match(TOKEN) ?? []).map((text, index, all): Token => {
+  return (json.match(TOKEN) ?? []).map((text, index, all): JsonSyntaxToken => {
     if (text === '{' || text === '[') return { kind: 'mark', text: text + newLine(1) };
     if (text === '}' || text === ']') return { kind: 'mark', text: newLine(-1) + text };
     if (text === ',') return { kind: 'mark', text: text + newLine(0) };
@@ -44,7 +44,7 @@ export const bytesOf = (text: string, encoding: 'base64' | undefined): Uint8Arra
 export function displayKey(
   { key, keyEncoding, keySchema }: ApiRecord,
   format: string,
-): TypedKey | undefined {
+): TypedRecordKey | undefined {
   if (key === null || keySchema || format === 'raw') return undefined;
   return (format === 'typed' ? typedKeyOf : guessTypedKey)(bytesOf(key, keyEncoding));
 }

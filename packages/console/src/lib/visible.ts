@@ -19,7 +19,7 @@ function nameOf(character: string): string {
 export const escapeHiddenCharacters = (text: string): string => text.replace(HIDDEN, nameOf);
 
 /** Makes leading and trailing white space visible. With `isKey`, also inner white space other than one space. */
-export const markSpaces = (text: string, isKey: boolean): string =>
+export const markInvisibleSpaces = (text: string, isKey: boolean): string =>
   text.replace(/\s+/g, (run, at: number) =>
     at === 0 || at + run.length === text.length || (isKey && run !== ' ')
       ? run.replace(/\s/g, (character) => (character === ' ' ? '␣' : nameOf(character)))

@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { callApi } from '../api/call.ts';
@@ -8,7 +8,7 @@ import { Icon } from '../components/icon.tsx';
 import { useTitle } from '../components/layout.tsx';
 import { EmptyState, Notice } from '../components/states.tsx';
 
-export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VNode {
+export function Login({ logins }: Pick<HttpRouteOutput<'describeSession'>, 'logins'>): VNode {
   const ways = logins.filter((way) => way !== 'certificate');
   const [way, setWay] = useState(ways[0]);
   const other = ways.find((candidate) => candidate !== way);

@@ -7,15 +7,20 @@ import { ApiError } from '@relevo/base/errors';
 import type {
   ArchiveScope,
   ChangeArchive,
-  CommitPointers,
-  Decision,
+  CommitArchivePointers,
+  ControllerDecision,
   EmptyAnswer,
-  PointerProposal,
+  ArchivePointerProposal,
 } from '../commands.ts';
 import type { ClusterImage } from '../image.ts';
 import { storedPartition } from '../metadata/partition-image.ts';
-import { NO_POINTER, validatePointer, hasRemotePart, pointerOf } from '../parts/archive.ts';
-import type { PointerChange } from '../parts/archive.ts';
+import {
+  NO_ARCHIVE_POINTER,
+  validateArchivePointer,
+  hasRemoteOnlyRecords,
+  archivePointerOf,
+} from '../parts/archive.ts';
+import type { ArchivePointerChange } from '../parts/archive.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 
 /**
@@ -23,13 +28,13 @@ import { topicLabelOf } from '../metadata/topic-image.ts';
  * object store. Outdated proposals are ignored. They can never become valid again, so a delayed
  * duplicate has no effect.
  */
-export function decideCommitPointers(
+export function decideCommitArchivePointers(
   image: ClusterImage,
-  { proposals }: CommitPointers,
-): Decision<EmptyAnswer> {
+  { proposals }: CommitArchivePointers,
+): ControllerDecision<EmptyAnswer> {
   const records = proposals
     .filter((proposal) => isCurrent(image, proposal))
-    .map(({ topicId, partition, pointer }): PointerChange => ({
+    .map(({ topicId, partition, pointer }): ArchivePointerChange => ({
       kind: 'pointerChange',
       topicId,
       partition,
@@ -38,22 +43,28 @@ export function decideCommitPointers(
   return { records, atomic: false, response: {} };
 }
 
-function isCurrent(image: ClusterImage, proposal: PointerProposal): boolean {
-  const { topicId, partition, generation, round = Infinity, pointer = NO_POINTER } = proposal;
+function isCurrent(image: ClusterImage, proposal: ArchivePointerProposal): boolean {
+  const {
+    topicId,
+    partition,
+    generation,
+    round = Infinity,
+    pointer = NO_ARCHIVE_POINTER,
+  } = proposal;
   const known = storedPartition(image, topicId, partition);
-  if (known === undefined || validatePointer(pointer) !== undefined) return false;
+  if (known === undefined || validateArchivePointer(pointer) !== undefined) return false;
   if (generation !== image.archive?.generation || round < image.archive.round - 1) return false;
   return (
     proposal.leaderEpoch === known.leaderEpoch &&
-    pointer.version === pointerOf(image, topicId, partition).version + 1
+    pointer.version === archivePointerOf(image, topicId, partition).version + 1
   );
 }
 
 export function decideChangeArchive(
   image: ClusterImage,
   { scope, record, dropsRemoteParts = false }: ChangeArchive,
-): Decision<EmptyAnswer> {
-  checkScope(image, scope);
+): ControllerDecision<EmptyAnswer> {
+  checkArchiveScope(image, scope);
   // A new count of a point's age must not bring the point back after it has expired.
   if (record.kind === 'pointChange' && record.countedMs > 0 && !image.points.has(record.id))
     return { records: [], atomic: true, response: {} };
@@ -71,26 +82,29 @@ export function decideChangeArchive(
  * Returns metadata records that keep retention paused for partitions recently restored from a
  * backup. They are needed because a reset of the object store's metadata also erases those pauses.
  */
-const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): PointerChange[] =>
+const retentionPauses = ({ pointers }: ClusterImage, nowMs: number): ArchivePointerChange[] =>
   [...pointers].flatMap(([topicId, ofTopic]) =>
     [...ofTopic]
       .filter(([, { pausedUntilMs }]) => pausedUntilMs > nowMs)
-      .map(([partition, { pausedUntilMs }]): PointerChange => ({
+      .map(([partition, { pausedUntilMs }]): ArchivePointerChange => ({
         kind: 'pointerChange',
         topicId,
         partition,
-        pointer: { ...NO_POINTER, pausedUntilMs },
+        pointer: { ...NO_ARCHIVE_POINTER, pausedUntilMs },
       })),
   );
 
-export function checkScope({ archive }: ClusterImage, scope: ArchiveScope | undefined): void {
+export function checkArchiveScope(
+  { archive }: ClusterImage,
+  scope: ArchiveScope | undefined,
+): void {
   if (archive?.generation === scope?.generation && archive?.round === scope?.round) return;
   throw new ApiError('ARCHIVE_UNAVAILABLE', 'a garbage collection has begun meanwhile: try again');
 }
 
 function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
   for (const [topicId, ofTopic] of pointers) {
-    if (![...ofTopic.values()].some((one) => hasRemotePart(one) || one.seed)) continue;
+    if (![...ofTopic.values()].some((one) => hasRemoteOnlyRecords(one) || one.seed)) continue;
     const topic = storedTopics.get(topicId);
     throw remoteOnlyError(topic ? topicLabelOf(topic) : topicId);
   }

@@ -3,7 +3,7 @@
  * each six hours, then of each day. Points that a user requested are kept for the whole retention
  * time.
  */
-import type { PointChange } from '../parts/archive.ts';
+import type { RestorePointChange } from '../parts/archive.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -13,7 +13,7 @@ function periodMs(ageMs: number): number {
   return ageMs < 7 * 24 * HOUR_MS ? 6 * HOUR_MS : 24 * HOUR_MS;
 }
 
-type Dated = Pick<PointChange, 'timeMs'> & Partial<Pick<PointChange, 'countedMs'>>;
+type Dated = Pick<RestorePointChange, 'timeMs'> & Partial<Pick<RestorePointChange, 'countedMs'>>;
 
 /** A point that is dated in the future counts from when that was noticed. */
 export const restorePointAgeMs = ({ timeMs, countedMs = 0 }: Dated, nowMs: number): number =>
@@ -25,7 +25,7 @@ export const restorePointAgeMs = ({ timeMs, countedMs = 0 }: Dated, nowMs: numbe
  * first.
  */
 export function expiredRestorePoints<
-  Point extends Dated & Pick<PointChange, 'isRequested' | 'isPartial'>,
+  Point extends Dated & Pick<RestorePointChange, 'isRequested' | 'isPartial'>,
 >(points: readonly Point[], nowMs: number, retentionMs: number): Point[] {
   const lastWhole = points.findLast(({ isPartial }) => !isPartial);
   let keptMs = -Infinity;

@@ -11,42 +11,47 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { describeRackShortage, distinctRacksOf, spansRacks } from '@relevo/base/in-sync';
+import { describeRackShortage, distinctRacksOf, spansMinInSyncRacks } from '@relevo/base/in-sync';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
-import { checkScope } from './archive-commands.ts';
+import { checkArchiveScope } from './archive-commands.ts';
 import type {
   ClusterDefaults,
-  Decision,
+  ControllerDecision,
   EmptyAnswer,
   RestoreFromPoint,
-  TopicFromPoint,
+  TopicFromRestorePoint,
 } from '../commands.ts';
-import { METADATA_VERSION, SCHEMAS_LEVEL, hasTimelines, levelOf } from '../cluster/features.ts';
+import {
+  METADATA_VERSION,
+  SCHEMAS_LEVEL,
+  supportsTopicTimelines,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { ClusterImage, LiveTopic } from '../image.ts';
-import { pointerOf } from '../parts/archive.ts';
+import { archivePointerOf } from '../parts/archive.ts';
 import { ALL_BROKERS } from '../parts/broker-settings.ts';
-import { MIRROR_FIELDS, readOnlyTopic } from '../parts/mirrors.ts';
+import { MIRROR_FIELDS, unpromotedMirrorTopic } from '../parts/mirrors.ts';
 import { registrySizeOf } from '../parts/schemas.ts';
 import { placeReplicas } from '../topics/placement.ts';
-import { byLeaderRank, rackPolicyOf } from '../topics/racks.ts';
-import type { MetadataRecord, RecordKind } from '../records.ts';
-import { replay } from '../replay.ts';
+import { sortByLeaderRackRank, rackPolicyOf } from '../topics/racks.ts';
+import type { MetadataRecord, MetadataRecordKind } from '../records.ts';
+import { replayMetadataRecords } from '../replay.ts';
 import { ReplicaBudget } from '../topics/replica-limits.ts';
 import { SCHEMA_ID_MAX } from '../schemas/schema-commands.ts';
 import { imageToRecords } from '../metadata/snapshot.ts';
 import {
-  checkNotReserved,
+  checkTopicNameNotReserved,
   checkTopicId,
   replicationFactorOfTopic,
   liveBrokers,
   newPartition,
-  storageNameFor,
+  chooseTopicStorageName,
 } from '../topics/topic-commands.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 import { topicLabelOf, lastRestoreOf } from '../metadata/topic-image.ts';
 import { checkTopicName } from '../topics/topic-names.ts';
-import { FROZEN_SETTING } from '../topics/topic-state.ts';
+import { TOPIC_FROZEN_SETTING } from '../topics/topic-state.ts';
 
 /**
  * How much a restore from a backup adds to each leader epoch. Clients may remember epochs that
@@ -67,22 +72,23 @@ export function decideRestoreFromPoint(
   image: ClusterImage,
   { scope, topics: stored, cluster, seed }: RestoreFromPoint,
   defaults: ClusterDefaults,
-): Decision<EmptyAnswer> {
-  checkScope(image, scope);
+): ControllerDecision<EmptyAnswer> {
+  checkArchiveScope(image, scope);
   const racksMax = restoredRacksMax(image, defaults.topic);
   const topics = stored.map((topic) => {
     const config = new Map(topic.source.config);
     if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
-    if (cluster === undefined) config.delete(FROZEN_SETTING);
+    if (cluster === undefined) config.delete(TOPIC_FROZEN_SETTING);
     const isMirrored =
-      cluster !== undefined && readOnlyTopic(cluster.source, topic.source.id) !== undefined;
+      cluster !== undefined && unpromotedMirrorTopic(cluster.source, topic.source.id) !== undefined;
     return { ...topic, isMirrored, source: { ...topic.source, config } };
   });
-  if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
-  else checkEmpty(image);
+  if (cluster === undefined) for (const topic of topics) checkRestoredTopicIsNew(image, topic);
+  else checkClusterEmptyForRestore(image);
   const inherited = cluster === undefined ? [] : restoredRecords(image, cluster.source, racksMax);
   const settings = inherited.filter(({ kind }) => kind === 'brokerSetting');
-  const restoredDefaults = defaults.at?.(replay(image, settings, image).image) ?? defaults;
+  const restoredDefaults =
+    defaults.at?.(replayMetadataRecords(image, settings, image).image) ?? defaults;
   const replicas = placement(image, topics, seed, restoredDefaults);
   const budget = new ReplicaBudget(image, defaults);
   const groups = topics
@@ -104,11 +110,13 @@ export function decideRestoreFromPoint(
   const next = Math.max(source.nextProducerId, image.nextProducerId) + passed;
   const archive = {
     ...defined(image.archive, 'the archive of a restore'),
-    firstProducerSerial: hasTimelines(image) ? next : 0,
+    firstProducerSerial: supportsTopicTimelines(image) ? next : 0,
   };
   const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
   return inEntries([
-    levelOf(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL ? [{ kind: 'schemaIds', last }] : [],
+    finalizedFeatureLevel(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL
+      ? [{ kind: 'schemaIds', last }]
+      : [],
     [{ kind: 'producerIds', next: producerId(next) }, archive],
     ...inherited.map((record) => [record]),
     ...restoredMirrors(source).map((record) => [record]),
@@ -121,7 +129,9 @@ export function decideRestoreFromPoint(
  * Combines metadata records into one controller decision. It may be written as several entries of
  * the metadata log, but each element of `groups` stays within one entry.
  */
-function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<EmptyAnswer> {
+function inEntries(
+  groups: readonly (readonly MetadataRecord[])[],
+): ControllerDecision<EmptyAnswer> {
   const splits: number[] = [];
   let count = 0;
   let bytes = 0;
@@ -153,7 +163,11 @@ const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
     .flatMap(({ snapshot }) => snapshot(source))
     .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
 
-export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
+export function checkClusterEmptyForRestore({
+  storedTopics,
+  archive,
+  schemas,
+}: ClusterImage): void {
   const topic = [...storedTopics.values()].find((stored) => topicLabelOf(stored) !== AUDIT_TOPIC);
   if (topic === undefined && !archive?.restoredFrom && schemas.size === 0) return;
   const other = archive?.restoredFrom ? 'was restored before' : 'has schemas';
@@ -173,17 +187,20 @@ export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): vo
 export function isClusterUnused(image: ClusterImage): boolean {
   if (image.archive?.restoredFrom || image.deletedTopics.size > 0) return false;
   for (const topic of image.storedTopics.values())
-    if (topicLabelOf(topic) !== AUDIT_TOPIC && pointerOf(image, topic.id, 0).pausedUntilMs === 0)
+    if (
+      topicLabelOf(topic) !== AUDIT_TOPIC &&
+      archivePointerOf(image, topic.id, 0).pausedUntilMs === 0
+    )
       return false;
   return image.schemas.size === 0 || image.nextProducerId >= PRODUCER_IDS_PASSED;
 }
 
-export function checkNew(
+export function checkRestoredTopicIsNew(
   image: ClusterImage,
-  topic: Pick<TopicFromPoint, 'name' | 'topicId'>,
+  topic: Pick<TopicFromRestorePoint, 'name' | 'topicId'>,
 ): void {
   checkTopicName(topic.name);
-  checkNotReserved(topic.name);
+  checkTopicNameNotReserved(topic.name);
   checkTopicId(image, topic);
   if (!image.topicsByName.has(topic.name)) return;
   const message = `topic "${topic.name}" already exists: restore under another name, or delete that topic first`;
@@ -206,7 +223,7 @@ export function restoredRacksMax(image: ClusterImage, defaults: TopicSettings): 
  * Which kinds of metadata record are copied unchanged when a cluster is restored from a backup. The
  * other kinds describe the backed-up cluster's nodes, or are generated anew.
  */
-const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
+const IS_RESTORED: Readonly<Record<MetadataRecordKind, boolean>> = {
   userCredential: true,
   userDeletion: true,
   accessRule: true,
@@ -283,7 +300,7 @@ function restoredRecords(
  */
 function placement(
   image: ClusterImage,
-  topics: readonly TopicFromPoint[],
+  topics: readonly TopicFromRestorePoint[],
   seed: number,
   defaults: ClusterDefaults,
 ): Map<number, BrokerId[][]> {
@@ -318,7 +335,7 @@ function placement(
 
 function topicRecords(
   image: ClusterImage,
-  topic: TopicFromPoint & { readonly isMirrored: boolean },
+  topic: TopicFromRestorePoint & { readonly isMirrored: boolean },
   placed: ReadonlyMap<number, BrokerId[][]>,
   defaults: ClusterDefaults,
 ): MetadataRecord[] {
@@ -327,7 +344,9 @@ function topicRecords(
   const isCopy = topicId !== source.id || name !== source.name;
   // A topic restored under its old name and id also keeps its on-disk name, because the restored
   // group offsets and transactions refer to that on-disk name.
-  const storage = isCopy ? storageNameFor(image, topic) : { storageName: source.storageName };
+  const storage = isCopy
+    ? chooseTopicStorageName(image, topic)
+    : { storageName: source.storageName };
   const records: MetadataRecord[] = [
     { kind: 'topicCreation', topicId, name, internal, ...storage },
   ];
@@ -337,7 +356,7 @@ function topicRecords(
   const free = placed.get(restoredReplicationFactor(image, source));
   for (const [partition, before] of partitions.entries()) {
     const replicas = defined(free?.pop(), 'the replicas of a restored partition');
-    if (!spansRacks(replicas, racks)) {
+    if (!spansMinInSyncRacks(replicas, racks)) {
       throw new ApiError(
         'INVALID_REPLICATION_FACTOR',
         `"${name}" would be restored to ${describeRackShortage(replicas, racks)}: start brokers with more values of broker.rack` +
@@ -347,7 +366,7 @@ function topicRecords(
     const created = newPartition(image, {
       topicId,
       partition,
-      replicas: byLeaderRank(replicas, racks),
+      replicas: sortByLeaderRackRank(replicas, racks),
     });
     records.push(
       { ...created, leaderEpoch: leaderEpoch(before.leaderEpoch + EPOCHS_PASSED) },
@@ -364,7 +383,7 @@ function topicRecords(
   // A restored topic normally gets a new timeline (history id), because its offsets will be reused
   // for other records. A mirrored topic does not: the mirror copies the same records again.
   const timeline = isMirrored ? source.history.timeline : topic.timeline;
-  if (timeline && !internal && hasTimelines(image))
+  if (timeline && !internal && supportsTopicTimelines(image))
     records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore: !isMirrored });
   return records;
 }

@@ -2,8 +2,8 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '../image.ts';
-import { hasRemotePart } from '../parts/archive.ts';
-import type { PointerChange } from '../parts/archive.ts';
+import { hasRemoteOnlyRecords } from '../parts/archive.ts';
+import type { ArchivePointerChange } from '../parts/archive.ts';
 import { hasRetention, isCompacted } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 
@@ -49,7 +49,7 @@ export function changeTiering(
   image: ClusterImage,
   topicId: Uuid,
   { before, after }: Readonly<Record<'before' | 'after', TopicSettings>>,
-): PointerChange[] {
+): ArchivePointerChange[] {
   if (image.archive === undefined) return [];
   const problem = problemOf(after);
   // Refuse the change only if it causes the problem. Invalid settings that were accepted while the
@@ -83,7 +83,7 @@ export function changeTiering(
         partition,
         pointer: { ...pointer, version: pointer.version + 1, manifest: undefined, bytes: 0 },
       }));
-  const hasRemote = pointers.some(([, pointer]) => hasRemotePart(pointer));
+  const hasRemote = pointers.some(([, pointer]) => hasRemoteOnlyRecords(pointer));
   if (!hasRemote || isCompacted(before) || !isCompacted(after)) return [];
   throw new ApiError(
     'INVALID_CONFIG',

@@ -4,10 +4,10 @@
  * tries random swaps, and accepts even some that make the balance worse. The result is used only if
  * disk usage is even, and either was uneven before or now needs fewer replicas to be copied.
  */
-import { isUnbalanced, meanOf } from './balancing.ts';
-import type { Tolerance } from './balancing.ts';
+import { isUnbalanced, meanBrokerLoad } from './balancing.ts';
+import type { BalanceTolerance } from './balancing.ts';
 import { moveCostOf } from './layout.ts';
-import type { Broker, ReplicaLayout, Replica, Steps } from './layout.ts';
+import type { Broker, ReplicaLayout, Replica, PausableComputation } from './layout.ts';
 
 /** The most random swaps of replicas between brokers that simulated annealing tries. */
 const TRIES = 100_000;
@@ -33,9 +33,9 @@ const WEIGHT = { first: 2, last: 200 } as const;
  */
 export function* annealPlacement(
   layout: ReplicaLayout,
-  tolerance: Tolerance,
+  tolerance: BalanceTolerance,
   fewest: number,
-): Steps {
+): PausableComputation {
   const { serving, partitions } = layout;
   if (fewest === 0 || partitions.length > PARTITIONS_MAX || isHopeless(layout, tolerance)) return;
   const replicas = serving.flatMap(({ movable }) => movable);
@@ -50,7 +50,7 @@ export function* annealPlacement(
 
   // The search penalizes brokers whose disk usage is outside a range around the mean. The range is
   // shifted upwards if the fullest broker is already well above the mean.
-  const mean = meanOf(layout, 'bytes');
+  const mean = meanBrokerLoad(layout, 'bytes');
   const { share } = tolerance;
   const top = Math.min(Math.max(most() / mean, 1 + 0.45 * share), 1 + 0.7 * share);
   const outside = (bytes: number): number =>
@@ -94,13 +94,13 @@ export function* annealPlacement(
  * Whether simulated annealing has no chance to balance the brokers: rack or disk constraints keep
  * their replica counts uneven, or the partition sizes allow no even spread of bytes.
  */
-function isHopeless(layout: ReplicaLayout, tolerance: Tolerance): boolean {
+function isHopeless(layout: ReplicaLayout, tolerance: BalanceTolerance): boolean {
   const counts = layout.serving.map(({ replicas }) => replicas);
   const sizes = layout.partitions.map(({ bytes }) => bytes);
   const [few, many] = [Math.min(...counts), Math.max(...counts)];
   const [small, large] = [Math.min(...sizes), Math.max(...sizes)];
   const fullestAtLeast = Math.max(many * small, large + (few - 1) * small);
-  const emptiestAtMost = Math.min(few * large, meanOf(layout, 'bytes'));
+  const emptiestAtMost = Math.min(few * large, meanBrokerLoad(layout, 'bytes'));
   return many - few > 1 || isUnbalanced(fullestAtLeast, emptiestAtMost, tolerance);
 }
 

@@ -7,17 +7,20 @@
  */
 import type { StoredTopic } from '../image.ts';
 import { moveCostOf, minBy } from './layout.ts';
-import type { Broker, ReplicaLayout, Replica, Steps } from './layout.ts';
+import type { Broker, ReplicaLayout, Replica, PausableComputation } from './layout.ts';
 import { largestFirst } from './repairs.ts';
 
 /** Two brokers' loads count as balanced if they differ by at most `least`, or `share` times the smaller load. */
-export interface Tolerance {
+export interface BalanceTolerance {
   readonly share: number;
   readonly least: number;
 }
 
-export const isUnbalanced = (more: number, less: number, { share, least }: Tolerance): boolean =>
-  more - less > Math.max(least, share * less);
+export const isUnbalanced = (
+  more: number,
+  less: number,
+  { share, least }: BalanceTolerance,
+): boolean => more - less > Math.max(least, share * less);
 
 /**
  * How many candidate replicas the balancer compares to choose the one to reassign. A fixed number
@@ -34,8 +37,14 @@ const GAIN_MIN = 0.05;
  */
 const OFF_MEAN = 0.04;
 
-export function* balanceReplicaCounts(layout: ReplicaLayout, tolerance: Tolerance): Steps {
-  const mean = { replicas: meanOf(layout, 'replicas'), bytes: meanOf(layout, 'bytes') };
+export function* balanceReplicaCounts(
+  layout: ReplicaLayout,
+  tolerance: BalanceTolerance,
+): PausableComputation {
+  const mean = {
+    replicas: meanBrokerLoad(layout, 'replicas'),
+    bytes: meanBrokerLoad(layout, 'bytes'),
+  };
   /**
    * Returns the ideal size of a replica to move to or from the broker. For example, a broker that
    * is 3 replicas and 6 GB above the mean should give away replicas of 2 GB.
@@ -61,8 +70,11 @@ export function* balanceReplicaCounts(layout: ReplicaLayout, tolerance: Toleranc
   });
 }
 
-export function* balanceDiskUsage(layout: ReplicaLayout, tolerance: Tolerance): Steps {
-  const mean = meanOf(layout, 'bytes');
+export function* balanceDiskUsage(
+  layout: ReplicaLayout,
+  tolerance: BalanceTolerance,
+): PausableComputation {
+  const mean = meanBrokerLoad(layout, 'bytes');
   // First even out disk usage without adding reassignments: where the plan already moves a replica
   // between two brokers, move a larger or smaller replica instead.
   const mayChoose = (heavy: Broker, light: Broker): boolean =>
@@ -119,7 +131,7 @@ interface Measure {
   readonly give: (source: Broker, target: Broker) => void;
 }
 
-function* giveAndTake(layout: ReplicaLayout, measure: Measure): Steps {
+function* giveAndTake(layout: ReplicaLayout, measure: Measure): PausableComputation {
   const { serving } = layout;
   /**
    * Maps each broker that may still give replicas away to its dead ends: the brokers and racks that
@@ -245,5 +257,5 @@ function offerOf(
   return largestFirst(all.filter((replica) => moveCostOf(replica, target) === cheapest));
 }
 
-export const meanOf = ({ serving }: ReplicaLayout, what: 'replicas' | 'bytes'): number =>
+export const meanBrokerLoad = ({ serving }: ReplicaLayout, what: 'replicas' | 'bytes'): number =>
   serving.reduce((sum, broker) => sum + broker[what], 0) / serving.length;

@@ -4,7 +4,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, isEnoughInSync } from '@relevo/base/in-sync';
 import { registeredBroker } from '../brokers/broker-removal.ts';
 import { degradedBrokers, describeDegradation } from '../brokers/degradation.ts';
-import { isEligible } from '../image.ts';
+import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { minInSyncOf } from '../moves/moves.ts';
 import { rackPolicyOf } from '../topics/racks.ts';
@@ -13,7 +13,7 @@ import type { TopicSettings } from '../settings/topic-config.ts';
 
 const REASONS_MAX = 20;
 
-export interface CanStopQuery {
+export interface CanStopBrokerQuery {
   readonly id: BrokerId;
   readonly voters: readonly { readonly id: number; readonly isUp: boolean }[];
   readonly topicDefaults: TopicSettings;
@@ -23,7 +23,10 @@ export interface CanStopQuery {
  * Lists what would become unavailable if the node stopped now; an empty list means that it can
  * stop. Throws BROKER_ID_NOT_REGISTERED if the node is neither a broker nor a voter.
  */
-export function reasonsNotToStop(image: ClusterImage, question: CanStopQuery): string[] {
+export function reasonsNotToStopBroker(
+  image: ClusterImage,
+  question: CanStopBrokerQuery,
+): string[] {
   const { id, voters, topicDefaults } = question;
   const voter = voters.find((one) => one.id === id);
   if (voter === undefined) registeredBroker(image, id);
@@ -70,7 +73,7 @@ export function reasonsNotToStop(image: ClusterImage, question: CanStopQuery): s
 }
 
 /** Whether any of this broker's partitions would have too few in-sync replicas for acks=all without the broker. */
-export function isNeededForWrites(
+export function isBrokerNeededForWrites(
   image: ClusterImage,
   id: BrokerId,
   defaults: TopicSettings,
@@ -95,4 +98,4 @@ const othersInSync = (
   { isr, offline }: PartitionImage,
   id: BrokerId,
 ): BrokerId[] =>
-  isr.filter((one) => one !== id && isEligible(image, one) && !offline.includes(one));
+  isr.filter((one) => one !== id && isBrokerEligibleToLead(image, one) && !offline.includes(one));

@@ -10,16 +10,16 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { registeredBroker, removalRecords } from '../brokers/broker-removal.ts';
+import { registeredBroker, brokerRemovalRecords } from '../brokers/broker-removal.ts';
 import { decisionOf } from '../commands.ts';
 import type {
   AlterBalancer,
   DecommissionBroker,
-  Decision,
+  ControllerDecision,
   EmptyAnswer,
   RetireBroker,
 } from '../commands.ts';
-import { isEligible } from '../image.ts';
+import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import { checkMovesLevel } from '../moves/move-commands.ts';
 import type { BalancingPlan } from './plan.ts';
@@ -34,7 +34,7 @@ export function checkDecommission(
   { brokerId, force }: { readonly brokerId: BrokerId; readonly force: boolean },
 ): void {
   const stays = (id: BrokerId): boolean =>
-    id !== brokerId && isEligible(image, id) && !image.decommissioning.has(id);
+    id !== brokerId && isBrokerEligibleToLead(image, id) && !image.decommissioning.has(id);
   if (![...image.brokers.keys()].some(stays)) {
     throw cannotDecommission(brokerId, 'no other live broker would be left: add one first');
   }
@@ -54,7 +54,7 @@ export const cannotDecommission = (id: BrokerId, why: string): ApiError =>
 export function decideDecommission(
   image: ClusterImage,
   { brokerId, isActive }: DecommissionBroker,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   checkMovesLevel(image);
   registeredBroker(image, brokerId);
   const isDone = image.decommissioning.has(brokerId) === isActive;
@@ -62,18 +62,18 @@ export function decideDecommission(
 }
 
 /** Removes an emptied broker from the cluster, unless its decommission was cancelled meanwhile. */
-export function decideRetirement(
+export function decideBrokerRetirement(
   image: ClusterImage,
   { brokerId }: RetireBroker,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   if (!image.decommissioning.has(brokerId)) return decisionOf([]);
-  return decisionOf(removalRecords(image, registeredBroker(image, brokerId)));
+  return decisionOf(brokerRemovalRecords(image, registeredBroker(image, brokerId)));
 }
 
 export function decideAlterBalancer(
   image: ClusterImage,
   { change, ifRebalance = image.balancer.rebalance }: AlterBalancer,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   checkMovesLevel(image);
   if (ifRebalance !== image.balancer.rebalance) return decisionOf([]);
   return decisionOf([{ kind: 'balancerChange', ...image.balancer, ...change }]);

@@ -8,14 +8,14 @@ import { keepsMinRacks } from '@relevo/base/in-sync';
 import type { BrokerLoad } from '../brokers/cluster-load.ts';
 import type { StoredTopic } from '../image.ts';
 import type { MoveReason } from '../parts/assignment.ts';
-import { leaderRank } from '../topics/racks.ts';
+import { leaderRackRank } from '../topics/racks.ts';
 import type { RackPolicy } from '../topics/racks.ts';
 
 /**
  * A long computation, written as a generator so that the caller can pause it. Each yielded number
  * is the work done since the previous yield: how many replicas and brokers were visited.
  */
-export type Steps<Result = void> = Generator<number, Result, void>;
+export type PausableComputation<Result = void> = Generator<number, Result, void>;
 
 export interface Broker {
   readonly id: BrokerId;
@@ -177,7 +177,7 @@ export class ReplicaLayout {
   ): boolean {
     const { partition } = replica;
     this.#steps++;
-    if (!mayHost(replica, target)) return false;
+    if (!mayHostReplica(replica, target)) return false;
     if (partition.from.includes(target.id) && diskUse === DISK_USAGE_THRESHOLDS.max) return true;
     return target.arrivingBytes + partition.bytes <= spareDiskBytesOf(target.disk, diskUse);
   }
@@ -212,7 +212,7 @@ export class ReplicaLayout {
  * Whether the target has no replica of the partition yet, and moving this one there respects
  * `min.insync.racks`.
  */
-export function mayHost({ partition, broker: source }: Replica, target: Broker): boolean {
+export function mayHostReplica({ partition, broker: source }: Replica, target: Broker): boolean {
   const { replicas, racks } = partition;
   if (replicas.some(({ broker }) => broker === target)) return false;
   if (racks.minRacks === 1) return true;
@@ -229,7 +229,7 @@ export function leavesPreferredRack(
   target: Broker,
 ): boolean {
   const { replicas, racks } = partition;
-  if (leaderRank(target.id, racks) <= leaderRank(source.id, racks)) return false;
+  if (leaderRackRank(target.id, racks) <= leaderRackRank(source.id, racks)) return false;
   return !replicas.some(({ broker }) => broker !== source && broker.rack === source.rack);
 }
 

@@ -7,11 +7,11 @@
  */
 import { defined } from '@relevo/base/assert';
 import type { StoredTopic } from '../image.ts';
-import { leaderRank } from '../topics/racks.ts';
+import { leaderRackRank } from '../topics/racks.ts';
 import { isUnbalanced } from './balancing.ts';
-import type { Tolerance } from './balancing.ts';
+import type { BalanceTolerance } from './balancing.ts';
 import { minBy } from './layout.ts';
-import type { Broker, ReplicaLayout, Partition, Replica, Steps } from './layout.ts';
+import type { Broker, ReplicaLayout, Partition, Replica, PausableComputation } from './layout.ts';
 
 /**
  * How many candidate partitions the balancer compares when it picks a leadership to transfer from
@@ -29,9 +29,9 @@ interface Leader {
 
 export function* balanceLeaders(
   layout: ReplicaLayout,
-  tolerance: Tolerance,
+  tolerance: BalanceTolerance,
   mayReorder: (partition: Partition) => boolean,
-): Steps {
+): PausableComputation {
   const leaders = new Map<Broker, Leader>(
     layout.serving.map((broker) => [
       broker,
@@ -99,15 +99,18 @@ export function* balanceLeaders(
  */
 function candidatesOf({ replicas, racks }: Partition): readonly Replica[] {
   if (racks.preferred.length === 0) return replicas;
-  const best = Math.min(...replicas.map(({ broker }) => leaderRank(broker.id, racks)));
-  return replicas.filter(({ broker }) => leaderRank(broker.id, racks) === best);
+  const best = Math.min(...replicas.map(({ broker }) => leaderRackRank(broker.id, racks)));
+  return replicas.filter(({ broker }) => leaderRackRank(broker.id, racks) === best);
 }
 
 /**
  * Finds a shortest chain of leadership transfers from `source` to a broker with fewer leaders, by
  * breadth-first search. The result is empty if there is none.
  */
-function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader][]> {
+function* chainFrom(
+  source: Leader,
+  tolerance: BalanceTolerance,
+): PausableComputation<[Leader, Leader][]> {
   const chains = new Map<Leader, [Leader, Leader][]>([[source, []]]);
   for (const [from, chain] of chains) {
     const end = minBy(from.offers, ([to, [first]]) => [

@@ -4,14 +4,14 @@
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ClusterLoad } from '../brokers/cluster-load.ts';
-import { isEligible } from '../image.ts';
+import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { addingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
-import { fullDelta } from '../replay.ts';
+import { fullMetadataDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 import { DISK_USAGE_THRESHOLDS, spareDiskBytesOf } from './layout.ts';
-import { canCopy, emptiesBroker, isBalancerMove } from './plan.ts';
+import { canCopyPartition, isEvacuationMove, isBalancerMove } from './plan.ts';
 import type { PlannedMove } from './plan.ts';
 
 /**
@@ -33,7 +33,7 @@ export class MoveQueue {
   readonly running: Map<string, RunningMove> = new Map();
 
   constructor(image: ClusterImage) {
-    this.observe(fullDelta(image));
+    this.observe(fullMetadataDelta(image));
   }
 
   observe(delta: MetadataDelta): void {
@@ -70,28 +70,28 @@ export class MoveQueue {
     };
     for (const { state } of this.running.values()) {
       const targets = addingReplicasOf(state).filter(
-        (id) => isEligible(image, id) && !state.isr.includes(id),
+        (id) => isBrokerEligibleToLead(image, id) && !state.isr.includes(id),
       );
       // A reassignment that copies nothing now, for example because it waits for a broker that is
       // down, does not count against the limit of concurrent reassignments per broker.
-      if (targets.length === 0 || !canCopy(state)) continue;
-      occupy([state.leader, ...targets], state.move !== undefined && emptiesBroker(state.move));
+      if (targets.length === 0 || !canCopyPartition(state)) continue;
+      occupy([state.leader, ...targets], state.move !== undefined && isEvacuationMove(state.move));
     }
     const taken: PlannedMove[] = [];
     this.waiting = this.waiting.filter((move) => {
       if (taken.length === ROUND_MAX) return true;
       const state = image.storedTopics.get(move.topicId)?.partitions[move.partition];
       if (state === undefined) return false;
-      if (image.hiddenTopics.has(move.topicId) && !emptiesBroker(move)) return false;
+      if (image.hiddenTopics.has(move.topicId) && !isEvacuationMove(move)) return false;
       const targets = move.to.filter((id) => !state.replicas.includes(id));
       const involved = targets.length === 0 ? [] : [state.leader, ...targets];
-      const busy = emptiesBroker(move) ? urgent : all;
+      const busy = isEvacuationMove(move) ? urgent : all;
       if (involved.some((id) => (busy.get(id) ?? 0) >= perBroker)) return true;
       const canTake = (id: BrokerId): boolean =>
-        isEligible(image, id) &&
+        isBrokerEligibleToLead(image, id) &&
         move.bytes / targets.length <= spareDiskBytesOf(load.broker(id), DISK_USAGE_THRESHOLDS.max);
-      if (canCopy(state) && isAsPlanned(state, move) && targets.every(canTake)) {
-        occupy(involved, emptiesBroker(move));
+      if (canCopyPartition(state) && isAsPlanned(state, move) && targets.every(canTake)) {
+        occupy(involved, isEvacuationMove(move));
         taken.push(move);
       }
       return false;
@@ -103,5 +103,7 @@ export class MoveQueue {
 /** Whether the partition is still as the plan assumed. A user may have moved it since. */
 function isAsPlanned(state: PartitionImage, move: PlannedMove): boolean {
   const isFixed = state.placedByHand === true || state.move !== undefined;
-  return targetReplicasOf(state).join() === move.from.join() && (emptiesBroker(move) || !isFixed);
+  return (
+    targetReplicasOf(state).join() === move.from.join() && (isEvacuationMove(move) || !isFixed)
+  );
 }

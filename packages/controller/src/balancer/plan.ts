@@ -18,33 +18,38 @@ import { defined } from '@relevo/base/assert';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { BrokerLoad, ClusterLoad } from '../brokers/cluster-load.ts';
-import { isEligible, isNeverLed } from '../image.ts';
+import { isBrokerEligibleToLead, hasNeverHadLeader } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { addingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
-import type { Move, MoveReason } from '../parts/assignment.ts';
-import { byLeaderRank, rackPolicyOf } from '../topics/racks.ts';
+import type { ReplicaMove, MoveReason } from '../parts/assignment.ts';
+import { sortByLeaderRackRank, rackPolicyOf } from '../topics/racks.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 import { isHiddenTopic, topicLabelOf } from '../metadata/topic-image.ts';
 import { annealPlacement } from './annealing.ts';
 import { balanceDiskUsage, balanceReplicaCounts } from './balancing.ts';
-import type { Tolerance } from './balancing.ts';
-import { DISK_USAGE_THRESHOLDS, ReplicaLayout, mayHost, spareDiskBytesOf } from './layout.ts';
-import type { Broker, Partition, Replica, Steps } from './layout.ts';
+import type { BalanceTolerance } from './balancing.ts';
+import {
+  DISK_USAGE_THRESHOLDS,
+  ReplicaLayout,
+  mayHostReplica,
+  spareDiskBytesOf,
+} from './layout.ts';
+import type { Broker, Partition, Replica, PausableComputation } from './layout.ts';
 import { balanceLeaders } from './leaders.ts';
-import { evacuate, excessBytesOf, relieveDisks, spreadOverRacks } from './repairs.ts';
+import { evacuate, excessDiskBytesOf, relieveDisks, spreadOverRacks } from './repairs.ts';
 
-export interface Tolerances {
+export interface BalancerTolerances {
   /** How far the brokers' numbers of replicas, and of preferred leaders, may differ. */
-  readonly count: Tolerance;
-  readonly bytes: Tolerance;
+  readonly count: BalanceTolerance;
+  readonly bytes: BalanceTolerance;
 }
 
 /**
  * How much the brokers' replica counts and disk usage may still differ after a rebalance. Disk
  * usage should differ by at most 10 %; aiming for 9 % leaves a margin for outdated size reports.
  */
-export const TARGET_TOLERANCES: Tolerances = {
+export const BALANCE_GOAL_TOLERANCES: BalancerTolerances = {
   count: { share: 0, least: 1 },
   bytes: { share: 0.09, least: 8 * 2 ** 20 },
 };
@@ -53,14 +58,14 @@ export const TARGET_TOLERANCES: Tolerances = {
  * Within these tolerances, the balancer starts no rebalance by itself: new topics and ordinary
  * growth cause no reassignments.
  */
-export const TRIGGER_TOLERANCES: Tolerances = {
+export const REBALANCE_TRIGGER_TOLERANCES: BalancerTolerances = {
   count: { share: 0.2, least: 3 },
   bytes: { share: 0.3, least: 2 ** 30 },
 };
 
 const PASSES_MAX = 8;
 
-export interface PlanRequest {
+export interface BalancingPlanRequest {
   readonly image: ClusterImage;
   readonly load: ClusterLoad;
   /** The defaults for topic settings. If absent, Relevo's built-in defaults apply. */
@@ -76,7 +81,7 @@ export interface PlanRequest {
    * How much the brokers' replica counts and disk usage may differ after the plan. If undefined,
    * the plan does not rebalance, and only moves replicas off decommissioned or lost brokers.
    */
-  readonly tolerances: Tolerances | undefined;
+  readonly tolerances: BalancerTolerances | undefined;
 }
 
 export interface PlannedMove {
@@ -117,20 +122,20 @@ export interface BalancingPlan {
   readonly notes: readonly string[];
 }
 
-export function* planBalancing(request: PlanRequest): Steps<BalancingPlan> {
+export function* planBalancing(request: BalancingPlanRequest): PausableComputation<BalancingPlan> {
   const { layout, leaving } = yield* layoutOf(request);
   const obstacles = yield* emptyBrokers(layout, leaving, request);
   // Even out the brokers' replica counts. At this point, only replicas that must leave a
   // decommissioned or lost broker anyway may be moved.
-  yield* balanceReplicaCounts(layout, TARGET_TOLERANCES.count);
+  yield* balanceReplicaCounts(layout, BALANCE_GOAL_TOLERANCES.count);
   const { tolerances } = request;
   for (const { isFixed, replicas } of tolerances === undefined ? [] : layout.partitions) {
     for (const replica of isFixed ? [] : replicas) {
-      if (isEligible(request.image, replica.broker.id)) layout.release(replica);
+      if (isBrokerEligibleToLead(request.image, replica.broker.id)) layout.release(replica);
     }
     yield layout.steps(1);
   }
-  const { count, bytes } = tolerances ?? TARGET_TOLERANCES;
+  const { count, bytes } = tolerances ?? BALANCE_GOAL_TOLERANCES;
   for (let pass = 0, moves = -1; pass < PASSES_MAX && layout.moves > moves; pass++) {
     moves = layout.moves;
     yield* spreadOverRacks(layout);
@@ -154,27 +159,28 @@ export const roundedLoadOf = (load: BrokerLoad | undefined): readonly number[] =
   load === undefined
     ? []
     : [
-        Math.floor((16 * load.logBytes) / TRIGGER_TOLERANCES.bytes.least),
+        Math.floor((16 * load.logBytes) / REBALANCE_TRIGGER_TOLERANCES.bytes.least),
         Math.floor((100 * spareDiskBytesOf(load, DISK_USAGE_THRESHOLDS.filling)) / load.diskBytes),
       ];
 
-export const isBalancerMove = ({ reason }: Move): boolean =>
+export const isBalancerMove = ({ reason }: ReplicaMove): boolean =>
   reason !== 'user' && reason !== 'replication-factor' && reason !== 'cancel';
 
 /**
  * Whether this reassignment takes a replica off a decommissioned or lost broker. Such reassignments
  * run before those that only even out the load.
  */
-export const emptiesBroker = ({ reason }: Pick<Move, 'reason'>): boolean =>
+export const isEvacuationMove = ({ reason }: Pick<ReplicaMove, 'reason'>): boolean =>
   reason === 'decommission' || reason === 'lost-broker';
 
 /** Whether a reassignment of the partition can proceed: there is a leader to copy from, or nothing to copy. */
-export const canCopy = (partition: PartitionImage): boolean =>
-  partition.leader !== NO_BROKER || isNeverLed(partition);
+export const canCopyPartition = (partition: PartitionImage): boolean =>
+  partition.leader !== NO_BROKER || hasNeverHadLeader(partition);
 
-function* layoutOf(
-  request: PlanRequest,
-): Steps<{ layout: ReplicaLayout; leaving: ReadonlyMap<Broker, readonly Replica[]> }> {
+function* layoutOf(request: BalancingPlanRequest): PausableComputation<{
+  layout: ReplicaLayout;
+  leaving: ReadonlyMap<Broker, readonly Replica[]>;
+}> {
   const { image, load, decommissioning, lost, rebuilds } = request;
   const brokers = new Map<BrokerId, Broker>();
   for (const { id, rack } of [...image.brokers.values()].sort((a, b) => a.id - b.id)) {
@@ -193,7 +199,9 @@ function* layoutOf(
   }
   const brokerOf = (id: BrokerId): Broker => defined(brokers.get(id), 'a replica has a broker');
   const layout = new ReplicaLayout(
-    [...brokers.values()].filter(({ id }) => isEligible(image, id) && !decommissioning.has(id)),
+    [...brokers.values()].filter(
+      ({ id }) => isBrokerEligibleToLead(image, id) && !decommissioning.has(id),
+    ),
   );
   const leaving = new Map<Broker, Replica[]>(
     [...decommissioning, ...lost].map((id) => [brokerOf(id), []]),
@@ -210,7 +218,7 @@ function* layoutOf(
         yield 1;
         continue;
       }
-      const isFixed = isHidden || placedByHand || move !== undefined || !canCopy(state);
+      const isFixed = isHidden || placedByHand || move !== undefined || !canCopyPartition(state);
       const partition = { topic, racks, number, bytes, from, current, isFixed };
       for (const replica of layout.add(partition, current.map(brokerOf)).replicas) {
         const { id } = replica.broker;
@@ -229,8 +237,8 @@ function* layoutOf(
 function* emptyBrokers(
   layout: ReplicaLayout,
   leaving: ReadonlyMap<Broker, readonly Replica[]>,
-  { image, decommissioning }: PlanRequest,
-): Steps<EvacuationObstacle[]> {
+  { image, decommissioning }: BalancingPlanRequest,
+): PausableComputation<EvacuationObstacle[]> {
   const obstacles: EvacuationObstacle[] = [];
   const stateOf = ({ topic, number }: Partition): PartitionImage =>
     defined(topic.partitions[number], 'the partition exists');
@@ -250,20 +258,20 @@ function* emptyBrokers(
       const text = `${partitionName(topicLabelOf(first.topic), first.number)}${others} ${why(first)}${purge}`;
       obstacles.push({ brokerId, kind, text });
     };
-    const led = replicas.filter(({ partition }) => canCopy(stateOf(partition)));
-    const leaderless = replicas.filter(({ partition }) => !canCopy(stateOf(partition)));
+    const led = replicas.filter(({ partition }) => canCopyPartition(stateOf(partition)));
+    const leaderless = replicas.filter(({ partition }) => !canCopyPartition(stateOf(partition)));
     const reason = decommissioning.has(brokerId) ? 'decommission' : 'lost-broker';
     const left = yield* evacuate(layout, led, reason);
     const hasSpare = ({ partition }: Replica): boolean =>
       layout.serving.some((one) => !partition.replicas.some(({ broker }) => broker === one));
     const hasHost = (replica: Replica): boolean =>
-      layout.serving.some((one) => mayHost(replica, one));
+      layout.serving.some((one) => mayHostReplica(replica, one));
     const hasLostRack = (replica: Replica): boolean =>
       layout.neighbours(replica, replica.broker.rack) > layout.neighbours(replica, rack);
     note('leader', leaderless, (first) => {
       const { isr, elr, replicas: copies } = stateOf(first);
-      const away = [...isr, ...elr].filter((id) => !isEligible(image, id));
-      const move = copies.some((id) => isEligible(image, id))
+      const away = [...isr, ...elr].filter((id) => !isBrokerEligibleToLead(image, id));
+      const move = copies.some((id) => isBrokerEligibleToLead(image, id))
         ? ''
         : ', and move the partition to a live broker';
       const cure = away.length > 0 ? `start broker ${away.join(' or ')}` : 'restore a replica';
@@ -302,14 +310,14 @@ function* emptyBrokers(
   return obstacles;
 }
 
-function* movesOf(layout: ReplicaLayout): Steps<PlannedMove[]> {
+function* movesOf(layout: ReplicaLayout): PausableComputation<PlannedMove[]> {
   const urgent: PlannedMove[] = [];
   const others: PlannedMove[] = [];
   for (const partition of layout.partitions) {
     const { topic, racks, number, bytes, from, current, replicas, reason } = partition;
     yield 1;
     if (reason === undefined) continue;
-    const to = byLeaderRank(
+    const to = sortByLeaderRackRank(
       replicas.map(({ broker }) => broker.id),
       racks,
     );
@@ -329,7 +337,7 @@ function* movesOf(layout: ReplicaLayout): Steps<PlannedMove[]> {
 
 function notesOn({ serving, partitions }: ReplicaLayout): string[] {
   const notes = serving
-    .filter((broker) => excessBytesOf(broker, DISK_USAGE_THRESHOLDS.filling) > 0)
+    .filter((broker) => excessDiskBytesOf(broker, DISK_USAGE_THRESHOLDS.filling) > 0)
     .map(
       ({ id }) =>
         `the disk of broker ${id} stays above ${DISK_USAGE_THRESHOLDS.filling * 100} %: add a broker, or free disk space`,

@@ -4,9 +4,9 @@
  * controller restarts that delay, except for brokers that the metadata already lists as lost.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import { isEligible } from '../image.ts';
+import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
-import { fullDelta } from '../replay.ts';
+import { fullMetadataDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
 
 /**
@@ -36,7 +36,7 @@ export class BrokerPresence {
   constructor(image: ClusterImage, nowMs: number) {
     this.changedMs = nowMs;
     for (const id of image.balancer.lost) this.#awaySinceMs.set(id, -Infinity);
-    this.observe(fullDelta(image), nowMs);
+    this.observe(fullMetadataDelta(image), nowMs);
   }
 
   observe(delta: MetadataDelta, nowMs: number): void {
@@ -69,9 +69,9 @@ export class BrokerPresence {
   absences(image: ClusterImage, delayMs: number, nowMs: number): OfflineBrokers {
     const members = [...image.brokers.keys()]
       .filter((id) => !image.decommissioning.has(id))
-      .filter((id) => isEligible(image, id) || this.replicasOn(id) > 0)
+      .filter((id) => isBrokerEligibleToLead(image, id) || this.replicasOn(id) > 0)
       .sort((a, b) => a - b);
-    const absent = members.filter((id) => !isEligible(image, id));
+    const absent = members.filter((id) => !isBrokerEligibleToLead(image, id));
     const areMany = absent.length > Math.max(1, MANY_SHARE * members.length);
     const isLost = (id: BrokerId): boolean =>
       nowMs - (this.#awaySinceMs.get(id) ?? Infinity) >= delayMs;

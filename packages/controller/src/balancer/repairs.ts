@@ -11,14 +11,14 @@ import {
   minBy,
   spareDiskBytesOf,
 } from './layout.ts';
-import type { Broker, ReplicaLayout, Replica, Steps } from './layout.ts';
+import type { Broker, ReplicaLayout, Replica, PausableComputation } from './layout.ts';
 
 /** Plans to move `replicas` off their broker. Returns the replicas that no other broker can take. */
 export function* evacuate(
   layout: ReplicaLayout,
   replicas: readonly Replica[],
   reason: MoveReason,
-): Steps<Replica[]> {
+): PausableComputation<Replica[]> {
   const left: Replica[] = [];
   for (const replica of largestFirst(replicas)) {
     const targets = layout.serving.filter((broker) =>
@@ -33,7 +33,7 @@ export function* evacuate(
 }
 
 /** Where a rack holds several replicas of one partition, plans to move some to racks that hold fewer. */
-export function* spreadOverRacks(layout: ReplicaLayout): Steps {
+export function* spreadOverRacks(layout: ReplicaLayout): PausableComputation {
   const racks = [...new Set(layout.serving.map(({ rack }) => rack))];
   // If two replicas share a rack, the one on the fuller broker moves.
   for (const { replicas } of layout.partitions) {
@@ -50,16 +50,16 @@ export function* spreadOverRacks(layout: ReplicaLayout): Steps {
 }
 
 /** Returns how many bytes must move off the broker to bring its disk usage down to the fraction `diskUse`. */
-export const excessBytesOf = ({ bytes, hiddenBytes, disk }: Broker, diskUse: number): number =>
+export const excessDiskBytesOf = ({ bytes, hiddenBytes, disk }: Broker, diskUse: number): number =>
   bytes + hiddenBytes - (disk?.logBytes ?? 0) - spareDiskBytesOf(disk, diskUse);
 
-export function* relieveDisks(layout: ReplicaLayout): Steps {
+export function* relieveDisks(layout: ReplicaLayout): PausableComputation {
   for (const source of layout.serving.filter(
-    (one) => excessBytesOf(one, DISK_USAGE_THRESHOLDS.filling) > 0,
+    (one) => excessDiskBytesOf(one, DISK_USAGE_THRESHOLDS.filling) > 0,
   )) {
     for (const replica of largestFirst(source.movable)) {
       if (
-        excessBytesOf(source, DISK_USAGE_THRESHOLDS.balanced) <= 0 ||
+        excessDiskBytesOf(source, DISK_USAGE_THRESHOLDS.balanced) <= 0 ||
         replica.partition.bytes === 0
       )
         break;

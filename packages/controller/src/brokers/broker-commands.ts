@@ -40,7 +40,7 @@ import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type {
   BrokerStateAnswer,
   ClusterDefaults,
-  Decision,
+  ControllerDecision,
   FenceBrokers,
   RegisterBroker,
   RegisterBrokerAnswer,
@@ -51,20 +51,20 @@ import { brokerConditionsOf } from '../leaders/elections.ts';
 import type { BrokerCondition } from '../leaders/elections.ts';
 import { checkFeatures } from '../cluster/feature-commands.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
-import { isDegraded, isEligible } from '../image.ts';
+import { isDegraded, isBrokerEligibleToLead } from '../image.ts';
 import type { BrokerStateRecord } from '../parts/brokers.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
-import { withoutReplica } from '../leaders/partition-commands.ts';
+import { isrWithoutReplica } from '../leaders/partition-commands.ts';
 import type { MetadataRecord } from '../records.ts';
 import { sweepPartitions } from '../sweep.ts';
-import type { PartitionSweep, SweepRule } from '../sweep.ts';
+import type { PartitionSweep, PartitionSweepRule } from '../sweep.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 
-export function* decideRegistration(
+export function* decideBrokerRegistration(
   image: ClusterImage,
   command: RegisterBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<Decision<RegisterBrokerAnswer>> {
+): PartitionSweep<ControllerDecision<RegisterBrokerAnswer>> {
   const { brokerId, incarnationId, directoryId } = command;
   checkCluster(image, command);
   checkFeatures(image, brokerId, command.supportedFeatures);
@@ -197,7 +197,7 @@ export function* decideFence(
   image: ClusterImage,
   { brokers }: FenceBrokers,
   defaults: ClusterDefaults,
-): PartitionSweep<Decision<BrokerStateAnswer>> {
+): PartitionSweep<ControllerDecision<BrokerStateAnswer>> {
   const known = brokers.flatMap((named) => current(image, named) ?? []);
   const leaving = known.map(({ id }) => id);
   const changes = yield* sweepPartitions(image, defaults, withdraw(image, leaving, 'gone'));
@@ -220,13 +220,13 @@ export function* decideUnfence(
   image: ClusterImage,
   command: UnfenceBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<Decision<BrokerStateAnswer>> {
+): PartitionSweep<ControllerDecision<BrokerStateAnswer>> {
   const brokers = [command, ...(command.others ?? [])]
     .flatMap((named) => current(image, named) ?? [])
     .filter(({ fenced }) => fenced);
   if (brokers.length === 0) return UNCHANGED;
   const conditions = brokerConditionsOf(image, new Map(brokers.map(({ id }) => [id, 'eligible'])));
-  const wanted: SweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
+  const wanted: PartitionSweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
     brokers.some(({ id }) => replicas.includes(id)) &&
     (conditions(leader) !== 'eligible' || isDegraded(image, leader) || move !== undefined)
       ? { isr }
@@ -242,11 +242,11 @@ export function* decideUnfence(
   return { records, atomic: false, response: { changed: true } };
 }
 
-export function* decideShutdown(
+export function* decideBrokerShutdown(
   image: ClusterImage,
   command: ShutDownBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<Decision<BrokerStateAnswer>> {
+): PartitionSweep<ControllerDecision<BrokerStateAnswer>> {
   const { brokerId } = command;
   const broker = current(image, command);
   if (broker === undefined || broker.fenced) return UNCHANGED;
@@ -270,7 +270,10 @@ export function leadershipsToMove(image: ClusterImage, brokerId: BrokerId): numb
   let count = 0;
   for (const topic of image.storedTopics.values()) {
     for (const { leader, replicas } of topic.partitions) {
-      if (leader === brokerId && replicas.some((id) => id !== leader && isEligible(image, id))) {
+      if (
+        leader === brokerId &&
+        replicas.some((id) => id !== leader && isBrokerEligibleToLead(image, id))
+      ) {
         count++;
       }
     }
@@ -278,7 +281,7 @@ export function leadershipsToMove(image: ClusterImage, brokerId: BrokerId): numb
   return count;
 }
 
-const UNCHANGED: Decision<BrokerStateAnswer> = {
+const UNCHANGED: ControllerDecision<BrokerStateAnswer> = {
   records: [],
   atomic: false,
   response: { changed: false },
@@ -300,9 +303,9 @@ function withdraw(
   image: ClusterImage,
   leaving: readonly BrokerId[],
   becomes: BrokerCondition,
-): SweepRule {
+): PartitionSweepRule {
   const conditions = brokerConditionsOf(image, new Map(leaving.map((id) => [id, becomes])));
-  const wanted: SweepRule['wanted'] = ({ isr, leader }) => {
+  const wanted: PartitionSweepRule['wanted'] = ({ isr, leader }) => {
     if (!isr.some((id) => leaving.includes(id)) && !leaving.includes(leader)) return undefined;
     const others = isr.filter((id) => !leaving.includes(id));
     return { isr: others.some((id) => conditions(id) !== 'gone') ? others : isr };
@@ -317,10 +320,10 @@ function withdraw(
 function returned(
   image: ClusterImage,
   how: { readonly brokerId: BrokerId; readonly otherDisk: boolean; readonly isCrash: boolean },
-): SweepRule {
+): PartitionSweepRule {
   const { brokerId, otherDisk, isCrash } = how;
   const conditions = brokerConditionsOf(image, new Map([[brokerId, 'gone']]));
-  const wanted: SweepRule['wanted'] = (partition, { flushMode }) => {
+  const wanted: PartitionSweepRule['wanted'] = (partition, { flushMode }) => {
     const { replicas, isr } = partition;
     if (!replicas.includes(brokerId)) return undefined;
     if (otherDisk) {
@@ -331,7 +334,7 @@ function returned(
     const keepsAll = syncs || !isCrash;
     // Do not clear `offline` here, because the restarted broker may have forgotten that its replica
     // is damaged. The replica stays offline until the broker reports it as usable.
-    return keepsAll ? { isr } : withoutReplica(partition, brokerId);
+    return keepsAll ? { isr } : isrWithoutReplica(partition, brokerId);
   };
   return { conditions, wanted };
 }

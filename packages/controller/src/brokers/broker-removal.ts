@@ -5,22 +5,26 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Decision, EmptyAnswer, RemoveBroker } from '../commands.ts';
-import { BROKER_REMOVAL_LEVEL, METADATA_VERSION, levelOf } from '../cluster/features.ts';
+import type { ControllerDecision, EmptyAnswer, RemoveBroker } from '../commands.ts';
+import {
+  BROKER_REMOVAL_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
 import type { MetadataRecord } from '../records.ts';
-import { replay } from '../replay.ts';
+import { replayMetadataRecords } from '../replay.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 
 /** The most partitions or brokers that an error message lists. */
 const NAMES_MAX = 5;
 
-export function decideRemoval(
+export function decideBrokerRemoval(
   image: ClusterImage,
   { brokerId, isGone }: RemoveBroker,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   const broker = registeredBroker(image, brokerId);
-  if (levelOf(image.features, METADATA_VERSION) < BROKER_REMOVAL_LEVEL) {
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < BROKER_REMOVAL_LEVEL) {
     throw new ApiError(
       'UNSUPPORTED_VERSION',
       `broker ${brokerId} cannot be removed yet: that needs ${METADATA_VERSION} ${BROKER_REMOVAL_LEVEL}, which the ` +
@@ -38,7 +42,7 @@ export function decideRemoval(
   const purges = [...image.hiddenTopics.values()]
     .filter(({ partitions }) => partitions.some(({ replicas }) => replicas.includes(brokerId)))
     .map(({ id }): MetadataRecord => ({ kind: 'topicRemoval', topicId: id }));
-  const removal = removalRecords(replay(image, purges, image).image, broker);
+  const removal = brokerRemovalRecords(replayMetadataRecords(image, purges, image).image, broker);
   return { records: [...purges, ...removal], atomic: true, response: {} };
 }
 
@@ -57,7 +61,7 @@ export function registeredBroker(image: ClusterImage, id: BrokerId): BrokerImage
  * The records that remove a broker, which must share one log entry. Throws if the broker has
  * replicas.
  */
-export function removalRecords(image: ClusterImage, broker: BrokerImage): MetadataRecord[] {
+export function brokerRemovalRecords(image: ClusterImage, broker: BrokerImage): MetadataRecord[] {
   const { id: brokerId, epoch: brokerEpoch, directoryId } = broker;
   const partitions = partitionsOn(image, brokerId);
   if (partitions.length > 0) {

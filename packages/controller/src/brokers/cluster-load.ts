@@ -39,7 +39,7 @@ export interface BrokerLoad extends DiskLoad {
    */
   replica(topicId: string, partition: number): ReplicaLoad | undefined;
   /** Returns how far this broker, as the partition's leader, has copied its log to each newly added replica. */
-  copies(topicId: string, partition: number): readonly CopyProgress[];
+  copies(topicId: string, partition: number): readonly ReplicaCopyProgress[];
 }
 
 export interface ReplicaLoad {
@@ -49,7 +49,7 @@ export interface ReplicaLoad {
 }
 
 /** A leader's progress in copying its log to a new replica on broker `target`; see `load.proto`. */
-export interface CopyProgress {
+export interface ReplicaCopyProgress {
   readonly target: number;
   readonly remainingBytes: number;
   readonly bytesPerSecond: number;
@@ -62,7 +62,7 @@ export interface CopyProgress {
  * `unconfirmed`: the replica does not fsync what it receives. `damaged`: the leader cannot read its
  * log. `paused`: a throttle is set to 0. `outrun`: producers write faster than the copy proceeds.
  */
-export type CopyObstacle = 'unconnected' | 'unconfirmed' | 'damaged' | 'paused' | 'outrun';
+export type ReplicaCopyObstacle = 'unconnected' | 'unconfirmed' | 'damaged' | 'paused' | 'outrun';
 
 /** A broker's report of its disk space, replica sizes and running copies; see `load.proto`. */
 export interface LoadReport extends DiskLoad {
@@ -75,7 +75,7 @@ export interface LoadReport extends DiskLoad {
     readonly replicas: readonly (ReplicaLoad & { readonly partition: number })[];
     readonly gone: readonly number[];
   }[];
-  readonly copies: readonly (CopyProgress & {
+  readonly copies: readonly (ReplicaCopyProgress & {
     readonly topicId: string;
     readonly partition: number;
   })[];
@@ -145,7 +145,7 @@ class ReportedBroker implements BrokerLoad {
   reserveBytes = 0;
   logBytes = 0;
   readonly #topics = new Map<string, Map<number, ReplicaLoad>>();
-  readonly #copies = new Map<string, CopyProgress[]>();
+  readonly #copies = new Map<string, ReplicaCopyProgress[]>();
 
   constructor(epoch: number, term: number) {
     this.epoch = epoch;
@@ -156,7 +156,7 @@ class ReportedBroker implements BrokerLoad {
     return this.#topics.get(topicId)?.get(partition);
   }
 
-  copies(topicId: string, partition: number): readonly CopyProgress[] {
+  copies(topicId: string, partition: number): readonly ReplicaCopyProgress[] {
     return this.#copies.get(`${topicId}-${partition}`) ?? [];
   }
 

@@ -5,7 +5,7 @@
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { isNeverLed, preferredLeader } from '../image.ts';
+import { hasNeverHadLeader, preferredLeader } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 
 /** The wait for each partition whose preferred leader is not ready: about what a change of its leader costs. */
@@ -35,4 +35,4 @@ export const isUnfencingComplete = (image: ClusterImage, id: BrokerId): boolean 
   );
 
 const mayLead = (partition: PartitionImage, id: BrokerId): boolean =>
-  !isNeverLed(partition) && partition.isr.includes(id) && !partition.offline.includes(id);
+  !hasNeverHadLeader(partition) && partition.isr.includes(id) && !partition.offline.includes(id);

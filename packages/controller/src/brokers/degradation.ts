@@ -7,17 +7,22 @@
 import { ApiError } from '@relevo/base/errors';
 import { registeredBroker } from './broker-removal.ts';
 import { decisionOf } from '../commands.ts';
-import type { ClusterDefaults, Decision, DegradeBroker, EmptyAnswer } from '../commands.ts';
+import type {
+  ClusterDefaults,
+  ControllerDecision,
+  DegradeBroker,
+  EmptyAnswer,
+} from '../commands.ts';
 import { brokerConditionsOf } from '../leaders/elections.ts';
-import { DEGRADATION_LEVEL, METADATA_VERSION, levelOf } from '../cluster/features.ts';
+import { DEGRADATION_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
-import type { Degradation } from '../parts/brokers.ts';
+import type { SlowBrokerDegradation } from '../parts/brokers.ts';
 import type { MetadataRecord } from '../records.ts';
-import { replay } from '../replay.ts';
+import { replayMetadataRecords } from '../replay.ts';
 import { sweepPartitions } from '../sweep.ts';
-import type { PartitionSweep, SweepRule } from '../sweep.ts';
+import type { PartitionSweep, PartitionSweepRule } from '../sweep.ts';
 
-export const BY_OPERATOR: Degradation = {
+export const DEGRADED_BY_OPERATOR: SlowBrokerDegradation = {
   cause: 'operator',
   reason: 'an operator asked for it',
   usualMs: 0,
@@ -28,7 +33,7 @@ export function* decideDegradation(
   image: ClusterImage,
   { brokerId, degradation, isAutomatic }: DegradeBroker,
   defaults: ClusterDefaults,
-): PartitionSweep<Decision<EmptyAnswer>> {
+): PartitionSweep<ControllerDecision<EmptyAnswer>> {
   checkDegradationLevel(image);
   const present = registeredBroker(image, brokerId).degradation;
   if (present?.cause === degradation?.cause) return decisionOf([]);
@@ -36,8 +41,8 @@ export function* decideDegradation(
   const isAnother = degradation !== undefined && degradedBrokers(image).length > 0;
   if (isAutomatic && isAnother) return decisionOf([]);
   const records: MetadataRecord[] = [{ kind: 'brokerDegradation', brokerId, degradation }];
-  const after = replay(image, records, image).image;
-  const wanted: SweepRule['wanted'] = ({ leader, isr }) =>
+  const after = replayMetadataRecords(image, records, image).image;
+  const wanted: PartitionSweepRule['wanted'] = ({ leader, isr }) =>
     after.brokers.get(leader)?.degradation && { isr };
   yield* sweepPartitions(
     after,
@@ -51,11 +56,11 @@ export function* decideDegradation(
 export const degradedBrokers = ({ brokers }: ClusterImage): BrokerImage[] =>
   [...brokers.values()].filter(({ degradation }) => degradation !== undefined);
 
-export const knowsDegradation = ({ features }: ClusterImage): boolean =>
-  levelOf(features, METADATA_VERSION) >= DEGRADATION_LEVEL;
+export const supportsBrokerDegradation = ({ features }: ClusterImage): boolean =>
+  finalizedFeatureLevel(features, METADATA_VERSION) >= DEGRADATION_LEVEL;
 
 export function checkDegradationLevel(image: ClusterImage): void {
-  if (knowsDegradation(image)) return;
+  if (supportsBrokerDegradation(image)) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
     `degrading a broker needs ${METADATA_VERSION} ${DEGRADATION_LEVEL}: upgrade all nodes first`,

@@ -24,7 +24,7 @@ import type { BrokerImage } from '../image.ts';
  */
 const OWN_SESSIONS = 4;
 
-export interface SessionOptions {
+export interface BrokerSessionOptions {
   /** The id of the controller's node. */
   readonly nodeId?: BrokerId;
   /** A broker that is silent for this long is fenced. Default: 1,500 ms. */
@@ -46,7 +46,7 @@ export interface Heartbeat {
  * The controller's conclusion from a heartbeat. `diskFailed`: the broker cannot fsync, and so must
  * not lead. `unknown`: there is no session for that broker id and epoch.
  */
-export type SessionVerdict = 'alive' | 'diskFailed' | 'unknown';
+export type BrokerHeartbeatVerdict = 'alive' | 'diskFailed' | 'unknown';
 
 interface Session {
   readonly brokerId: BrokerId;
@@ -74,7 +74,7 @@ export class BrokerSessions {
    * `stretch` maps the configured session timeout to a longer one under overload. It must never
    * return less, because brokers rely on not being fenced before the configured timeout.
    */
-  constructor(options: SessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
+  constructor(options: BrokerSessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
     this.#configuredMs = options.sessionTimeoutMs;
     this.#nodeId = options.nodeId;
     this.#stretch = stretch;
@@ -128,7 +128,7 @@ export class BrokerSessions {
     });
   }
 
-  onHeartbeat(heartbeat: Heartbeat, nowMs: number): SessionVerdict {
+  onHeartbeat(heartbeat: Heartbeat, nowMs: number): BrokerHeartbeatVerdict {
     const session = this.#session(heartbeat.brokerId, heartbeat.brokerEpoch);
     if (session === undefined) return 'unknown';
     session.connected = true;

@@ -16,10 +16,10 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterLoad } from './cluster-load.ts';
 import type { DegradeBroker } from '../commands.ts';
 import { degradedBrokers } from './degradation.ts';
-import { isEligible } from '../image.ts';
+import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import { LatencyHistory, quantile } from './latency-history.ts';
-import type { Degradation } from '../parts/brokers.ts';
+import type { SlowBrokerDegradation } from '../parts/brokers.ts';
 import type { MetadataDelta } from '../replay.ts';
 
 /**
@@ -172,7 +172,7 @@ export class SlowBrokers {
     return others.length > 1 && others.every(isSlow) && !this.#writesMost(image, nodeId);
   }
 
-  #flapping(id: BrokerId, nowMs: number): Omit<Degradation, 'probationMs'> | undefined {
+  #flapping(id: BrokerId, nowMs: number): Omit<SlowBrokerDegradation, 'probationMs'> | undefined {
     const last = this.#fencings;
     if (last?.id !== id || last.count < 2 || nowMs - last.atMs > PROBATION_MIN_MS) return undefined;
     const reason = `it was fenced ${last.count} times in a row without a restart`;
@@ -183,7 +183,7 @@ export class SlowBrokers {
     image: ClusterImage,
     id: BrokerId,
     nowMs: number,
-  ): Omit<Degradation, 'probationMs'> | undefined {
+  ): Omit<SlowBrokerDegradation, 'probationMs'> | undefined {
     const watched = this.#of(id);
     if (nowMs < watched.judgedFromMs) return undefined;
     for (const cause of MEASURES) {
@@ -204,13 +204,18 @@ export class SlowBrokers {
     return undefined;
   }
 
-  #mayReturn(image: ClusterImage, id: BrokerId, degradation: Degradation, nowMs: number): boolean {
+  #mayReturn(
+    image: ClusterImage,
+    id: BrokerId,
+    degradation: SlowBrokerDegradation,
+    nowMs: number,
+  ): boolean {
     if (degradation.cause === 'operator') return false;
     const watched = this.#of(id);
     watched.probation = { forMs: degradation.probationMs, atMs: nowMs };
     // Only one broker can be marked as degraded at a time. Unmark a broker that has been offline
     // for a long time, so that another slow broker can be marked.
-    if (!isEligible(image, id)) return nowMs - watched.servedAtMs >= FORGIVEN_MS;
+    if (!isBrokerEligibleToLead(image, id)) return nowMs - watched.servedAtMs >= FORGIVEN_MS;
     const isSlow = MEASURES.some((measure) => {
       const usualMs =
         measure === degradation.cause ? degradation.usualMs : this.#baselineMs(id, measure);
@@ -284,5 +289,5 @@ export class SlowBrokers {
 /** The brokers that serve and are not degraded. */
 const soundBrokers = (image: ClusterImage): BrokerId[] =>
   [...image.brokers.values()].flatMap(({ id, degradation }) =>
-    isEligible(image, id) && degradation === undefined ? id : [],
+    isBrokerEligibleToLead(image, id) && degradation === undefined ? id : [],
   );

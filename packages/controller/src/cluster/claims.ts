@@ -8,12 +8,12 @@
  * also fences a delayed request to start that reassignment.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { ClaimChange, ClaimChangeAnswer, Decision } from '../commands.ts';
-import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
+import type { ClaimAdminChange, ClaimAdminChangeAnswer, ControllerDecision } from '../commands.ts';
+import { ADMIN_CLAIMS_FEATURE_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from './features.ts';
 import type { ClusterImage } from '../image.ts';
-import { CLAIMS_KEPT_MAX } from '../parts/claims.ts';
-import type { ChangeClaim } from '../parts/claims.ts';
-import { validateRecord } from '../records.ts';
+import { ADMIN_CLAIMS_KEPT_MAX } from '../parts/claims.ts';
+import type { AdminChangeClaimRecord } from '../parts/claims.ts';
+import { validateMetadataRecord } from '../records.ts';
 
 /**
  * The most resource paths, such as `replicas/orders/3/`, that one admin change can lock. Above this
@@ -41,21 +41,27 @@ export function lockKeysOf(paths: readonly LockKey[]): string[] {
 export const lockKeysOverlap = (subjects: readonly string[], other: string): boolean =>
   subjects.some((subject) => subject.startsWith(other) || other.startsWith(subject));
 
-export function decideClaim(
+export function decideAdminChangeClaim(
   image: ClusterImage,
-  command: ClaimChange,
-): Decision<ClaimChangeAnswer> {
-  if (levelOf(image.features, METADATA_VERSION) < CLAIMS_LEVEL)
-    throw new ApiError('UNSUPPORTED_VERSION', `claims need ${METADATA_VERSION} ${CLAIMS_LEVEL}`);
+  command: ClaimAdminChange,
+): ControllerDecision<ClaimAdminChangeAnswer> {
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < ADMIN_CLAIMS_FEATURE_LEVEL)
+    throw new ApiError(
+      'UNSUPPORTED_VERSION',
+      `claims need ${METADATA_VERSION} ${ADMIN_CLAIMS_FEATURE_LEVEL}`,
+    );
   const { subjects, digest, after } = command;
   const sequence = image.lastClaim + 1;
-  const records = subjects.map((subject): ChangeClaim => ({
+  const records = subjects.map((subject): AdminChangeClaimRecord => ({
     kind: 'changeClaim',
     sequence,
     subject,
     digest,
   }));
-  if (records.length > SUBJECTS_MAX || records.some((one) => validateRecord(one) !== undefined))
+  if (
+    records.length > SUBJECTS_MAX ||
+    records.some((one) => validateMetadataRecord(one) !== undefined)
+  )
     throw new ApiError('INVALID_REQUEST', 'the subjects of the change are invalid');
   const conflict = lastConflict(image, command);
   return conflict > after
@@ -63,12 +69,12 @@ export function decideClaim(
     : { records, atomic: true, response: { conflict: 0, sequence } };
 }
 
-function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChange): number {
+function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimAdminChange): number {
   const [oldest = ''] = claims.keys();
   // The metadata keeps only the locks of recent admin changes. If older locks may have been
   // dropped, one of them could have conflicted with this change. To be safe, treat the oldest
   // remaining lock as a conflict.
-  let last = claims.size < CLAIMS_KEPT_MAX ? 0 : (claims.get(oldest)?.sequence ?? 0);
+  let last = claims.size < ADMIN_CLAIMS_KEPT_MAX ? 0 : (claims.get(oldest)?.sequence ?? 0);
   claims.forEach((claim) => {
     if (claim.digest !== digest && lockKeysOverlap(subjects, claim.subject)) last = claim.sequence;
   });

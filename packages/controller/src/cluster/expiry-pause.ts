@@ -12,17 +12,17 @@
  * The fourth row lets a cluster that runs for an hour each week delete, with a delay of one week.
  */
 import type { ExpiryPause } from '@relevo/base/expiry-clock';
-import type { Decision, NoteClusterRunning, EmptyAnswer } from '../commands.ts';
-import { EXPIRY_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
+import type { ControllerDecision, NoteClusterRunning, EmptyAnswer } from '../commands.ts';
+import { EXPIRY_PAUSE_FEATURE_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from './features.ts';
 import type { ClusterImage } from '../image.ts';
-import type { LastRun } from '../parts/expiry.ts';
+import type { ClusterLastRunRecord } from '../parts/expiry.ts';
 
 /** A longer time without a sign of life is a gap. */
 export const DOWNTIME_GAP_MS: number = 24 * 3_600_000;
 /** How often the time is recorded. A gap can seem this much longer than it was. */
 const RENEWAL_MS = 10 * 60_000;
 
-export interface RunTime {
+export interface ClusterRunTimestamp {
   readonly wallMs: number;
   /** How long a pause lasts: `backup.restore.pause.ms`. */
   readonly pauseMs: number;
@@ -33,8 +33,8 @@ export interface RunTime {
  * ahead of the controller. A recorded pause lasts until its end is recorded.
  */
 export function expiryPauseOf(
-  last: LastRun,
-  { wallMs, pauseMs }: RunTime,
+  last: ClusterLastRunRecord,
+  { wallMs, pauseMs }: ClusterRunTimestamp,
 ): ExpiryPause | undefined {
   if (pauseMs === 0) return undefined;
   if (last.pausedMs !== 0) return { heldMs: last.heldMs, untilMs: last.pausedMs + pauseMs };
@@ -42,7 +42,10 @@ export function expiryPauseOf(
 }
 
 /** Returns the state of a cluster that runs at `wallMs`. That is `last` itself if there is nothing to record. */
-export function nextRun(last: LastRun | undefined, time: RunTime): LastRun {
+export function nextClusterRunState(
+  last: ClusterLastRunRecord | undefined,
+  time: ClusterRunTimestamp,
+): ClusterLastRunRecord {
   const { wallMs, pauseMs } = time;
   if (last === undefined) return runningAt(wallMs);
   const isBack = wallMs < last.pausedMs;
@@ -65,17 +68,17 @@ export function nextRun(last: LastRun | undefined, time: RunTime): LastRun {
 export function decideNoteClusterRunning(
   image: ClusterImage,
   command: NoteClusterRunning,
-): Decision<EmptyAnswer> {
-  const next = nextRun(image.lastRun ?? command.unrecorded, command);
-  const isWritten = supportsRunRecords(image) && next !== image.lastRun;
+): ControllerDecision<EmptyAnswer> {
+  const next = nextClusterRunState(image.lastRun ?? command.unrecorded, command);
+  const isWritten = supportsClusterRunRecords(image) && next !== image.lastRun;
   return { records: isWritten ? [next] : [], atomic: true, response: {} };
 }
 
 /** Whether the cluster's feature level allows the record. */
-export const supportsRunRecords = ({ features }: ClusterImage): boolean =>
-  levelOf(features, METADATA_VERSION) >= EXPIRY_LEVEL;
+export const supportsClusterRunRecords = ({ features }: ClusterImage): boolean =>
+  finalizedFeatureLevel(features, METADATA_VERSION) >= EXPIRY_PAUSE_FEATURE_LEVEL;
 
-const runningAt = (ranMs: number): LastRun => ({
+const runningAt = (ranMs: number): ClusterLastRunRecord => ({
   kind: 'lastRun',
   ranMs,
   heldMs: 0,

@@ -1,8 +1,8 @@
 /** How the cluster moves to higher feature levels; see `features.ts`. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import type { BrokerStateAnswer, Decision, FinalizeFeatures } from '../commands.ts';
-import { UPGRADE_HINT, levelOf, unsupportedLevel } from './features.ts';
+import type { BrokerStateAnswer, ControllerDecision, FinalizeFeatures } from '../commands.ts';
+import { UPGRADE_HINT, finalizedFeatureLevel, unsupportedFeatureMessage } from './features.ts';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { FeatureLevelRecord } from '../parts/cluster.ts';
@@ -13,18 +13,18 @@ export function checkFeatures(
   brokerId: BrokerId,
   supported: SupportedFeatures,
 ): void {
-  const unsupported = unsupportedLevel(image.features, supported);
+  const unsupported = unsupportedFeatureMessage(image.features, supported);
   if (unsupported === undefined) return;
   throw new ApiError('UNSUPPORTED_VERSION', `broker ${brokerId}: ${unsupported}: ${UPGRADE_HINT}`);
 }
 
 /** Records for all feature levels that are higher than the finalized ones. */
-export const levelRecords = (
+export const featureLevelUpgradeRecords = (
   image: ClusterImage,
   levels: FeatureLevels,
 ): readonly FeatureLevelRecord[] =>
   [...levels]
-    .filter(([name, level]) => level > levelOf(image.features, name))
+    .filter(([name, level]) => level > finalizedFeatureLevel(image.features, name))
     .map(([name, level]) => ({ kind: 'featureLevel', name, level }));
 
 /**
@@ -48,11 +48,11 @@ export function brokersToUpgrade(image: ClusterImage): ReadonlySet<BrokerId> {
 export function decideFinalizeFeatures(
   image: ClusterImage,
   { levels, brokers }: FinalizeFeatures,
-): Decision<BrokerStateAnswer> {
+): ControllerDecision<BrokerStateAnswer> {
   const epochs = new Map(brokers.map(({ brokerId, brokerEpoch }) => [brokerId, brokerEpoch]));
   const isComplete = [...brokersToUpgrade(image)].every(
     (id) => epochs.get(id) === image.brokers.get(id)?.epoch,
   );
-  const records = isComplete ? levelRecords(image, levels) : [];
+  const records = isComplete ? featureLevelUpgradeRecords(image, levels) : [];
   return { records, atomic: true, response: { changed: records.length > 0 } };
 }

@@ -11,13 +11,13 @@
 export type FeatureLevels = ReadonlyMap<string, number>;
 
 /** The levels of a feature that a node can work with; both limits are included. */
-export interface LevelRange {
+export interface FeatureLevelRange {
   readonly min: number;
   readonly max: number;
 }
 
 /** What a node supports, by feature. A missing feature is only supported at level 0. */
-export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
+export type SupportedFeatures = ReadonlyMap<string, FeatureLevelRange>;
 
 /**
  * The format of the metadata log, and the messages between nodes.
@@ -79,10 +79,10 @@ export const REPAIR_LEVEL = 5;
 export const LARGE_BATCHES_LEVEL = 6;
 
 /** From this level on, `cleanup.policy` may be empty or in any order, and values of topic settings may be long. */
-export const ALL_SETTINGS_LEVEL = 6;
+export const ALL_TOPIC_SETTINGS_LEVEL = 6;
 
 /** From this feature level on, partition directories always get names that also work on macOS and Windows. */
-export const PORTABLE_NAMES_LEVEL = 6;
+export const PORTABLE_DIR_NAMES_LEVEL = 6;
 
 /** From this level on, brokers call each other through the service `Peers`, and never through services for clients. */
 export const PEERS_LEVEL = 7;
@@ -91,7 +91,7 @@ export const PEERS_LEVEL = 7;
  * From this feature level on, operators can reassign partitions, change broker settings
  * dynamically, and change the quorum's voters.
  */
-export const MOVES_LEVEL = 8;
+export const REPLICA_MOVES_FEATURE_LEVEL = 8;
 
 /** From this level on, the metadata has users, rights and quotas, and nodes write the audit log. */
 export const SECURITY_LEVEL = 9;
@@ -109,7 +109,7 @@ export const HTTP_LEVEL = 10;
  * From this feature level on, a reassignment needs the partition leader's approval to remove a
  * replica that may still believe that it leads.
  */
-export const HAND_OVER_LEVEL = 12;
+export const MOVE_HAND_OVER_FEATURE_LEVEL = 12;
 
 /**
  * From this feature level on, if a quorum voter is decommissioned and no node can replace it, the
@@ -118,7 +118,7 @@ export const HAND_OVER_LEVEL = 12;
 export const VACANT_VOTES_LEVEL = 12;
 
 /** From this feature level on, a delayed admin change cannot overwrite a later change of the same resource. */
-export const CLAIMS_LEVEL = 12;
+export const ADMIN_CLAIMS_FEATURE_LEVEL = 12;
 
 /**
  * From this feature level on, brokers coordinate MQTT sessions, and ACLs may name MQTT topic
@@ -130,7 +130,7 @@ export const MQTT_LEVEL = 11;
  * From this feature level on, the metadata records which users were deleted, and which user
  * configured each dead-letter topic. MQTT sessions can also be deleted.
  */
-export const OWNERS_LEVEL = 12;
+export const USER_OWNERSHIP_FEATURE_LEVEL = 12;
 
 /**
  * From this level on, a redrive (the retry of a dead-letter topic's records) can mark single
@@ -148,7 +148,7 @@ export const PURGE_LEVEL = 12;
 export const MQTT_EPOCHS_LEVEL = 12;
 
 /** From this level on, a deleted topic can be kept and restored. */
-export const UNDO_LEVEL = 13;
+export const TOPIC_UNDELETE_FEATURE_LEVEL = 13;
 
 /** The feature level for tiered storage and backups. Older brokers cannot read from the object store. */
 export const ARCHIVE_LEVEL = 13;
@@ -171,14 +171,17 @@ export const MIRRORS_LEVEL = 15;
  */
 const STORE_UPKEEP_LEVEL = 16;
 
-export const supportsStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
-  levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
+export const supportsObjectStoreUpkeep = ({
+  features,
+}: {
+  readonly features: FeatureLevels;
+}): boolean => finalizedFeatureLevel(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
 /** From this feature level on, offset lookups can ask for the end offset of a leader epoch or a deleted topic. */
-export const HIDDEN_ENDS_LEVEL = 18;
+export const HIDDEN_EPOCH_ENDS_LEVEL = 18;
 
 /** From this level on, the controller takes several admin changes in one call. */
-export const CHANGE_BATCHES_LEVEL = 18;
+export const ADMIN_BATCHES_FEATURE_LEVEL = 18;
 
 /** From this feature level on, all brokers enforce `erasure.deadline.ms`. */
 export const ERASURE_LEVEL = 16;
@@ -186,11 +189,14 @@ export const ERASURE_LEVEL = 16;
 /** The feature level for `topic.frozen`, and for truncating mirrored topics to a consistent point in a failover. */
 export const TIMELINES_LEVEL = 17;
 
-export const hasTimelines = ({ features }: { readonly features: FeatureLevels }): boolean =>
-  levelOf(features, METADATA_VERSION) >= TIMELINES_LEVEL;
+export const supportsTopicTimelines = ({
+  features,
+}: {
+  readonly features: FeatureLevels;
+}): boolean => finalizedFeatureLevel(features, METADATA_VERSION) >= TIMELINES_LEVEL;
 
 /** From this feature level on, the schema registry has contexts (namespaces), and can import unparsable schemas. */
-export const CONTEXTS_LEVEL = 18;
+export const SCHEMA_CONTEXTS_FEATURE_LEVEL = 18;
 
 /** From this feature level on, brokers report their network latency, and slow ones can lose their leaderships. */
 export const DEGRADATION_LEVEL = 19;
@@ -202,7 +208,7 @@ export const DEGRADATION_LEVEL = 19;
 export const JOBS_LEVEL = 20;
 
 /** From this feature level on, the metadata says when the cluster last ran. */
-export const EXPIRY_LEVEL = 21;
+export const EXPIRY_PAUSE_FEATURE_LEVEL = 21;
 
 /** From this feature level on, jobs can have names and be retried, and brokers store and append records with ids in groups. */
 export const JOB_NAMES_LEVEL = 22;
@@ -212,16 +218,17 @@ export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
   [METADATA_VERSION, { min: 0, max: 22 }],
 ]);
 
-export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
+export const finalizedFeatureLevel = (levels: FeatureLevels, feature: string): number =>
+  levels.get(feature) ?? 0;
 
 /** The highest supported level of each feature. */
-export const highestLevels = (supported: SupportedFeatures): FeatureLevels =>
+export const highestFeatureLevels = (supported: SupportedFeatures): FeatureLevels =>
   new Map([...supported].map(([name, { max }]) => [name, max]));
 
 /** The highest level of each feature that all the given nodes support. */
-export function commonLevels(all: readonly SupportedFeatures[]): FeatureLevels {
+export function commonFeatureLevels(all: readonly SupportedFeatures[]): FeatureLevels {
   const [first, ...others] = all;
-  const levels = new Map(highestLevels(first ?? new Map<string, LevelRange>()));
+  const levels = new Map(highestFeatureLevels(first ?? new Map<string, FeatureLevelRange>()));
   for (const other of others) {
     for (const [name, level] of levels) {
       levels.set(name, Math.min(level, other.get(name)?.max ?? 0));
@@ -234,7 +241,7 @@ export function commonLevels(all: readonly SupportedFeatures[]): FeatureLevels {
  * Returns a message that names a feature level of the cluster that a node does not support, or
  * undefined if the node supports all `levels`.
  */
-export function unsupportedLevel(
+export function unsupportedFeatureMessage(
   levels: FeatureLevels,
   supported: SupportedFeatures,
 ): string | undefined {

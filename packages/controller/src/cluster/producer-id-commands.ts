@@ -7,9 +7,13 @@
 import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
 import type { ProducerId } from '@relevo/base/ids';
-import type { AllocateProducerIds, AllocateProducerIdsAnswer, Decision } from '../commands.ts';
+import type {
+  AllocateProducerIds,
+  AllocateProducerIdsAnswer,
+  ControllerDecision,
+} from '../commands.ts';
 import type { ClusterImage } from '../image.ts';
-import { checkBroker } from '../refusals.ts';
+import { checkBrokerRegistration } from '../refusals.ts';
 
 /**
  * How many producer ids a broker gets at a time, as in Kafka. Ids that a broker has not used when
@@ -68,8 +72,8 @@ export function preRestoreProducerError(image: ClusterImage, id: number): ApiErr
 export function decideAllocateProducerIds(
   image: ClusterImage,
   command: AllocateProducerIds,
-): Decision<AllocateProducerIdsAnswer> {
-  checkBroker(image, command);
+): ControllerDecision<AllocateProducerIdsAnswer> {
+  checkBrokerRegistration(image, command);
   const first = producerId(Math.max(image.nextProducerId, FIRST_PRODUCER_ID));
   return {
     records: [{ kind: 'producerIds', next: producerId(first + PRODUCER_ID_BLOCK) }],

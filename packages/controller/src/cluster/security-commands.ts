@@ -1,17 +1,17 @@
 /** Changes users, rights and quotas. The broker that got the client's request supplies the metadata records. */
 import { ApiError } from '@relevo/base/errors';
-import type { AlterSecurity, Decision, EmptyAnswer } from '../commands.ts';
+import type { AlterSecurity, ControllerDecision, EmptyAnswer } from '../commands.ts';
 import {
   METADATA_VERSION,
   MQTT_LEVEL,
   SCHEMAS_LEVEL,
   SECURITY_LEVEL,
-  levelOf,
+  finalizedFeatureLevel,
 } from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { SecurityChange } from '../parts/security.ts';
-import { validateRecord } from '../records.ts';
-import { replay } from '../replay.ts';
+import { validateMetadataRecord } from '../records.ts';
+import { replayMetadataRecords } from '../replay.ts';
 
 /**
  * Limit for the number of passwords, ACLs, members of roles and quotas together. Every node keeps
@@ -24,7 +24,7 @@ export function checkSecurityLevel(
   { features }: ClusterImage,
   records: readonly SecurityChange[] = [],
 ): void {
-  const level = levelOf(features, METADATA_VERSION);
+  const level = finalizedFeatureLevel(features, METADATA_VERSION);
   const types = records.map((one) => one.kind === 'accessRule' && one.type);
   const [what, needed] = types.includes('subject')
     ? ['rules for subjects', SCHEMAS_LEVEL]
@@ -41,13 +41,17 @@ export function checkSecurityLevel(
 export function decideAlterSecurity(
   image: ClusterImage,
   { id, records }: AlterSecurity,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   checkSecurityLevel(image, records);
   const mark = { kind: 'appliedChange', id } as const;
-  const problem = validateRecord(mark);
+  const problem = validateMetadataRecord(mark);
   if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
   if (image.appliedChanges.includes(id)) return { records: [], atomic: true, response: {} };
-  const { credentials, acls, roleMembers, quotas } = replay(image, records, image).image;
+  const { credentials, acls, roleMembers, quotas } = replayMetadataRecords(
+    image,
+    records,
+    image,
+  ).image;
   if (credentials.size + acls.size + roleMembers.size + quotas.size > ENTRIES_MAX) {
     throw new ApiError(
       'INVALID_REQUEST',

@@ -5,7 +5,7 @@ import {
   LEGACY_RPC_MESSAGE_BYTES_MAX,
   RPC_MESSAGE_BYTES_MAX,
 } from '@relevo/base/limits';
-import { LARGE_BATCHES_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
+import { LARGE_BATCHES_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from './features.ts';
 import type { FeatureLevels } from './features.ts';
 
 export interface SizeLimit {
@@ -47,7 +47,7 @@ const EARLIER: SizeLimits = {
 };
 
 export const sizeLimits = (levels: FeatureLevels): SizeLimits =>
-  levelOf(levels, METADATA_VERSION) >= LARGE_BATCHES_LEVEL ? CURRENT : EARLIER;
+  finalizedFeatureLevel(levels, METADATA_VERSION) >= LARGE_BATCHES_LEVEL ? CURRENT : EARLIER;
 
 /** Returns a topic's maximum batch size: its `max.message.bytes`, or the cluster's limit if that is lower. */
 export function batchLimit(levels: FeatureLevels, maxMessageBytes: number): SizeLimit {
@@ -58,5 +58,5 @@ export function batchLimit(levels: FeatureLevels, maxMessageBytes: number): Size
 }
 
 /** Builds the text of the MESSAGE_TOO_LARGE error for an oversized batch. */
-export const batchTooLarge = (bytes: number, limit: SizeLimit): string =>
+export const batchTooLargeMessage = (bytes: number, limit: SizeLimit): string =>
   `the batch has ${bytes} bytes, the limit is ${limit.bytes}; ${limit.advice}`;

@@ -27,7 +27,11 @@ import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isEnoughInSync, keepsMinRacks } from '@relevo/base/in-sync';
-import { HAND_OVER_LEVEL, METADATA_VERSION, levelOf } from '../cluster/features.ts';
+import {
+  MOVE_HAND_OVER_FEATURE_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { isDegraded, preferredLeader } from '../image.ts';
 import {
@@ -40,7 +44,11 @@ import {
 import { assignmentOf } from '../parts/assignment.ts';
 import type { Assignment } from '../parts/assignment.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
-import { handBackTarget, inPreferredOrder, rackPolicyOf } from '../topics/racks.ts';
+import {
+  leadershipHandBackTarget,
+  replicasByPreferredRack,
+  rackPolicyOf,
+} from '../topics/racks.ts';
 import type { RackPolicy } from '../topics/racks.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
@@ -64,7 +72,7 @@ export function brokerConditionsOf(
   };
 }
 
-export interface Candidacy {
+export interface LeaderCandidacy {
   readonly replicas: readonly BrokerId[];
   /**
    * The replicas that the partition had before its running reassignment. An unclean election
@@ -93,7 +101,7 @@ export interface Candidacy {
   readonly racks?: RackPolicy;
 }
 
-export interface Elected {
+export interface LeaderElectionResult {
   readonly leader: BrokerId;
   /** Whether the elected leader becomes the only member of the ISR. */
   readonly alone: boolean;
@@ -101,16 +109,20 @@ export interface Elected {
   readonly unclean: boolean;
 }
 
-export function electLeader(candidacy: Candidacy): Elected {
+export function electLeader(candidacy: LeaderCandidacy): LeaderElectionResult {
   const { replicas, isr, elr = [], offline = [], leader, conditions } = candidacy;
-  const clean = (id: BrokerId): Elected => ({ leader: id, alone: false, unclean: false });
+  const clean = (id: BrokerId): LeaderElectionResult => ({
+    leader: id,
+    alone: false,
+    unclean: false,
+  });
   const isFit = (id: BrokerId): boolean => conditions(id) === 'eligible' && !offline.includes(id);
   const can = (id: BrokerId): boolean => isr.includes(id) && isFit(id);
   const should = (id: BrokerId): boolean => can(id) && candidacy.isDegraded?.(id) !== true;
   const may = isr.some(should) ? should : can;
   assert(replicas.length > 0, 'a partition has replicas');
   if (candidacy.wantPreferred === true) {
-    const preferred = handBackTarget(candidacy, may, candidacy.racks);
+    const preferred = leadershipHandBackTarget(candidacy, may, candidacy.racks);
     if (preferred !== undefined) return clean(preferred);
   }
   if (leader !== NO_BROKER && may(leader)) return clean(leader);
@@ -152,7 +164,8 @@ export function electionRulesOf(
     minIsr: (partition) => minInSyncOf(settings, partition),
     racks: rackPolicyOf(image, settings),
     isDegraded: (id) => isDegraded(image, id),
-    handsOver: levelOf(image.features, METADATA_VERSION) >= HAND_OVER_LEVEL,
+    handsOver:
+      finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_HAND_OVER_FEATURE_LEVEL,
   };
 }
 
@@ -210,9 +223,10 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
     return { assignment: among, isr, offline, leader: elected.leader, unclean: elected.unclean };
   };
   const given = change.assignment ?? image;
-  const ordered = inPreferredOrder(given, rules.racks);
+  const ordered = replicasByPreferredRack(given, rules.racks);
   const first = elect(ordered, change.isr ?? image.isr, image.leader);
-  const waits = (id: BrokerId): boolean => first.isr.includes(id) && mustHandOver(id, change);
+  const waits = (id: BrokerId): boolean =>
+    first.isr.includes(id) && moveNeedsLeaderApproval(id, change);
   const isMoved =
     endsMove(first, sure, change) &&
     (change.isHandOver === true || !removingReplicasOf(first.assignment).some(waits));
@@ -253,14 +267,17 @@ type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
  * that broker may still believe that it leads: once outside the ISR, it would miss new records, and
  * report outdated end offsets to clients (invariant P7).
  */
-export const mustHandOver = (id: BrokerId, { image, conditions, rules }: Circumstances): boolean =>
+export const moveNeedsLeaderApproval = (
+  id: BrokerId,
+  { image, conditions, rules }: Circumstances,
+): boolean =>
   rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);
 
 /**
  * Whether the partition's reassignment is ready to complete, and only waits for the partition's
  * leader to propose the completion.
  */
-export function awaitsHandOver(circumstances: Circumstances): boolean {
+export function moveAwaitsLeaderApproval(circumstances: Circumstances): boolean {
   const { image, rules } = circumstances;
   const election = { ...image, assignment: image, unclean: false };
   return rules.handsOver && endsMove(election, image.elr, circumstances);

@@ -10,12 +10,12 @@
  */
 import type {
   ClusterDefaults,
-  Decision,
+  ControllerDecision,
   ElectFirstLeaders,
   ElectFirstLeadersAnswer,
 } from '../commands.ts';
 import { changePartition, brokerConditionsOf, electionRulesOf } from './elections.ts';
-import { isNeverLed } from '../image.ts';
+import { hasNeverHadLeader } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 
@@ -26,15 +26,15 @@ export function decideElectFirstLeaders(
   image: ClusterImage,
   _command: ElectFirstLeaders,
   defaults: ClusterDefaults,
-): Decision<ElectFirstLeadersAnswer> {
+): ControllerDecision<ElectFirstLeadersAnswer> {
   const conditions = brokerConditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   for (const topic of image.storedTopics.values()) {
-    if (!topic.partitions.some(isNeverLed)) continue;
+    if (!topic.partitions.some(hasNeverHadLeader)) continue;
     const rules = electionRulesOf(image, topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];
-      if (known === undefined || !isNeverLed(known)) continue;
+      if (known === undefined || !hasNeverHadLeader(known)) continue;
       // Skip a partition whose brokers are all down. It gets a leader once one of them serves.
       const live = known.isr.filter((id) => conditions(id) === 'eligible');
       if (live.length === 0) continue;

@@ -11,14 +11,14 @@
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
-import { isDegraded, isEligible } from '../image.ts';
-import { handBackTarget, rackPolicyOf } from '../topics/racks.ts';
-import { fullDelta } from '../replay.ts';
+import { isDegraded, isBrokerEligibleToLead } from '../image.ts';
+import { leadershipHandBackTarget, rackPolicyOf } from '../topics/racks.ts';
+import { fullMetadataDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
 import { TOPIC_DEFAULTS, topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 
-export interface HandBackOptions {
+export interface LeaderHandBackOptions {
   /** How long the preferred replica must be in sync before it leads again. Default: 2,000 ms. */
   readonly delayMs: number;
   /** The most partitions whose preferred leaders are elected in one batch. Default: 250. */
@@ -27,24 +27,24 @@ export interface HandBackOptions {
   readonly roundGapMs: number;
 }
 
-export const DEFAULT_HAND_BACK: HandBackOptions = {
+export const DEFAULT_LEADER_HAND_BACK: LeaderHandBackOptions = {
   delayMs: 2000,
   roundSize: 250,
   roundGapMs: 100,
 };
 
-export interface Waiting {
+export interface PendingLeaderHandBack {
   readonly topicId: Uuid;
   readonly partition: number;
 }
 
-interface Candidate extends Waiting {
+interface Candidate extends PendingLeaderHandBack {
   /** The time since which the preferred replica has been eligible to take over as leader. */
   readonly sinceMs: number;
 }
 
-export class HandBackSchedule {
-  readonly #options: HandBackOptions;
+export class LeaderHandBackSchedule {
+  readonly #options: LeaderHandBackOptions;
   /**
    * The partitions that wait for their preferred leader, by topic id and partition, oldest first.
    */
@@ -56,7 +56,7 @@ export class HandBackSchedule {
   #defaultRacks = '';
 
   /** `defaults` must be a live view, whose values change with the settings of the cluster. */
-  constructor(options: HandBackOptions, defaults: TopicSettings = TOPIC_DEFAULTS) {
+  constructor(options: LeaderHandBackOptions, defaults: TopicSettings = TOPIC_DEFAULTS) {
     this.#defaults = defaults;
     this.#options = options;
   }
@@ -69,7 +69,7 @@ export class HandBackSchedule {
     this.#candidates.clear();
     this.#held.clear();
     this.#nextRoundMs = Number.NEGATIVE_INFINITY;
-    this.observe(fullDelta(image), image, nowMs);
+    this.observe(fullMetadataDelta(image), image, nowMs);
   }
 
   /** Updates the schedule after a metadata change. `image` already includes the change. */
@@ -126,12 +126,16 @@ export class HandBackSchedule {
     // does not make it fail the test, so that the delay does not start over.
     const mayLead = (id: BrokerId): boolean =>
       isr.includes(id) &&
-      isEligible(image, id) &&
+      isBrokerEligibleToLead(image, id) &&
       !isDegraded(image, id) &&
       (id === replicas[0] || !offline.includes(id));
     const target =
       leader !== NO_BROKER && leader !== replicas[0] && replicas.find(mayLead) !== leader
-        ? handBackTarget(state, mayLead, rackPolicyOf(image, topicSettings(config, this.#defaults)))
+        ? leadershipHandBackTarget(
+            state,
+            mayLead,
+            rackPolicyOf(image, topicSettings(config, this.#defaults)),
+          )
         : undefined;
     const isCandidate = target !== undefined && !this.#held.has(target);
     if (!isCandidate && this.#candidates.size === 0) return;
@@ -146,9 +150,9 @@ export class HandBackSchedule {
    * The partitions whose preferred leader should be elected now. Empty during the pause after the
    * previous batch of elections.
    */
-  due(nowMs: number): Waiting[] {
+  due(nowMs: number): PendingLeaderHandBack[] {
     if (nowMs < this.#nextRoundMs) return [];
-    const found: Waiting[] = [];
+    const found: PendingLeaderHandBack[] = [];
     for (const { topicId, partition, sinceMs } of this.#candidates.values()) {
       // The partitions that have waited longest come first, so stop at the first that is not due.
       if (sinceMs + this.#options.delayMs > nowMs) break;

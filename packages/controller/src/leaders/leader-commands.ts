@@ -4,12 +4,12 @@ import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type {
   ClusterDefaults,
-  Decision,
+  ControllerDecision,
   ElectPreferred,
   ElectPreferredAnswer,
   ElectionOutcome,
-  HandBack,
-  HandBackAnswer,
+  HandBackLeadership,
+  HandBackLeadershipAnswer,
 } from '../commands.ts';
 import {
   changePartition,
@@ -27,7 +27,7 @@ export function decideElectPreferred(
   image: ClusterImage,
   command: ElectPreferred,
   defaults: ClusterDefaults,
-): Decision<ElectPreferredAnswer> {
+): ControllerDecision<ElectPreferredAnswer> {
   const all = command.topic === '';
   if (all && command.partitions.length > 0) {
     throw new ApiError('INVALID_REQUEST', 'partitions were given without a topic: add the topic');
@@ -87,11 +87,11 @@ function noSuchPartition(
   };
 }
 
-export function decideHandBack(
+export function decideHandBackLeadership(
   image: ClusterImage,
-  command: HandBack,
+  command: HandBackLeadership,
   defaults: ClusterDefaults,
-): Decision<HandBackAnswer> {
+): ControllerDecision<HandBackLeadershipAnswer> {
   const records: PartitionChangeRecord[] = [];
   for (const { topicId, partition } of command.partitions) {
     const topic = image.storedTopics.get(topicId);

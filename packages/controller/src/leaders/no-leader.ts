@@ -1,10 +1,10 @@
-import { listText } from '@relevo/base/list-text';
-import { isNeverLed } from '../image.ts';
+import { joinAsProseList } from '@relevo/base/list-text';
+import { hasNeverHadLeader } from '../image.ts';
 import type { PartitionImage } from '../image.ts';
 
 /** Explains why a partition has no leader, and what to do. */
 export function whyNoLeader(known: PartitionImage): string {
-  if (isNeverLed(known)) return 'it is new and will get its first leader shortly';
+  if (hasNeverHadLeader(known)) return 'it is new and will get its first leader shortly';
   const { isr, elr, offline, replicas } = known;
   const whole = [...isr, ...elr];
   const damaged = whole.filter((id) => offline.includes(id));
@@ -13,11 +13,11 @@ export function whyNoLeader(known: PartitionImage): string {
     const [only, ...others] = away;
     return others.length === 0
       ? `broker ${only} has all acknowledged records, but it is not serving: start it, or wait until it is ready`
-      : `brokers ${listText(away, 'and')} each have all acknowledged records, but none of them is serving: ` +
+      : `brokers ${joinAsProseList(away, 'and')} each have all acknowledged records, but none of them is serving: ` +
           'start one of them, or wait until one is ready';
   }
   if (damaged.length > 0) {
-    const why = `the log on broker ${listText(damaged, 'and')} cannot be used, and no other replica is known to have all acknowledged records`;
+    const why = `the log on broker ${joinAsProseList(damaged, 'and')} cannot be used, and no other replica is known to have all acknowledged records`;
     return `${why}: see the log of that broker for the reason and what to do`;
   }
   return `no replica (${replicas.join(', ')}) is known to have all acknowledged records: only an unclean leader election can help (unclean.leader.election.enable)`;

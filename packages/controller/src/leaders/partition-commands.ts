@@ -32,36 +32,36 @@ import type {
   AlterPartitions,
   AlterPartitionsAnswer,
   ClusterDefaults,
-  Decision,
-  PartitionOutcome,
+  ControllerDecision,
+  IsrProposalOutcome,
   PartitionProposal,
-  ReportReplicas,
-  ReportReplicasAnswer,
+  ReportOfflineReplicas,
+  ReportOfflineReplicasAnswer,
 } from '../commands.ts';
 import { changePartition, brokerConditionsOf, electionRulesOf } from './elections.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
-import { checkBroker } from '../refusals.ts';
+import { checkBrokerRegistration } from '../refusals.ts';
 
 /** The most partitions that a broker may list in one request to change ISRs or report offline replicas. */
-export const PROPOSALS_MAX = 100_000;
+export const ISR_PROPOSALS_MAX = 100_000;
 
 export function decideAlterPartitions(
   image: ClusterImage,
   command: AlterPartitions,
   defaults: ClusterDefaults,
-): Decision<AlterPartitionsAnswer> {
-  checkBroker(image, command);
-  if (command.partitions.length > PROPOSALS_MAX) {
+): ControllerDecision<AlterPartitionsAnswer> {
+  checkBrokerRegistration(image, command);
+  if (command.partitions.length > ISR_PROPOSALS_MAX) {
     throw new ApiError(
       'INVALID_REQUEST',
-      `too many proposals in one request: ${command.partitions.length}, the limit is ${PROPOSALS_MAX}`,
+      `too many proposals in one request: ${command.partitions.length}, the limit is ${ISR_PROPOSALS_MAX}`,
     );
   }
   const conditions = brokerConditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   const seen = new Set<string>();
-  const partitions = command.partitions.map((proposal): PartitionOutcome => {
+  const partitions = command.partitions.map((proposal): IsrProposalOutcome => {
     const topic = image.storedTopics.get(proposal.topicId);
     const known = topic?.partitions[proposal.partition];
     const key = `${proposal.topicId}-${proposal.partition}`;
@@ -146,7 +146,7 @@ const unchanged = (
 const accepted = (
   known: PartitionImage,
   change: Pick<PartitionChangeRecord, 'isr' | 'elr'>,
-): PartitionOutcome => ({
+): IsrProposalOutcome => ({
   error: 'NONE',
   isr: change.isr ?? known.isr,
   elr: change.elr ?? known.elr,
@@ -154,7 +154,7 @@ const accepted = (
   partitionEpoch: partitionEpoch(known.partitionEpoch + 1),
 });
 
-const refused = (error: ErrorCode): PartitionOutcome => ({
+const refused = (error: ErrorCode): IsrProposalOutcome => ({
   error,
   isr: [],
   elr: [],
@@ -163,17 +163,17 @@ const refused = (error: ErrorCode): PartitionOutcome => ({
 });
 
 /** Marks a broker's replicas as offline, or as usable again. A report is safe to repeat. */
-export function decideReportReplicas(
+export function decideReportOfflineReplicas(
   image: ClusterImage,
-  command: ReportReplicas,
+  command: ReportOfflineReplicas,
   defaults: ClusterDefaults,
-): Decision<ReportReplicasAnswer> {
-  checkBroker(image, command);
+): ControllerDecision<ReportOfflineReplicasAnswer> {
+  checkBrokerRegistration(image, command);
   const { brokerId, replicas } = command;
-  if (replicas.length > PROPOSALS_MAX) {
+  if (replicas.length > ISR_PROPOSALS_MAX) {
     throw new ApiError(
       'INVALID_REQUEST',
-      `too many replicas in one report: ${replicas.length}, the limit is ${PROPOSALS_MAX}`,
+      `too many replicas in one report: ${replicas.length}, the limit is ${ISR_PROPOSALS_MAX}`,
     );
   }
   const conditions = brokerConditionsOf(image);
@@ -197,7 +197,7 @@ export function decideReportReplicas(
       partition,
       image: known,
       hasNewCopy: !offline && !mayLack && !isMember && known.leader !== NO_BROKER,
-      ...(leaves ? withoutReplica(known, brokerId) : {}),
+      ...(leaves ? isrWithoutReplica(known, brokerId) : {}),
       offline: offline
         ? [...new Set([...known.offline, brokerId])]
         : known.offline.filter((other) => other !== brokerId),
@@ -218,7 +218,7 @@ const othersMayServe = ({ isr, elr, offline }: PartitionImage, replica: BrokerId
  * Removes a replica that may have lost records from the in-sync set. It stays if no other replica
  * is in sync or an eligible leader.
  */
-export function withoutReplica(
+export function isrWithoutReplica(
   partition: PartitionImage,
   replica: BrokerId,
 ): { readonly isr: readonly BrokerId[]; readonly lost: readonly BrokerId[] } {

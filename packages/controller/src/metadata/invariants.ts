@@ -4,12 +4,12 @@
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
-import { isNeverLed } from '../image.ts';
+import { hasNeverHadLeader } from '../image.ts';
 import { validateAssignment } from '../parts/assignment.ts';
 import { topicLabelOf } from './topic-image.ts';
 
 /** Checks the invariants of an image, and returns one sentence per violation. */
-export function violationsOf(image: ClusterImage): string[] {
+export function metadataViolationsOf(image: ClusterImage): string[] {
   const found: string[] = [];
   const incarnations = new Set<number>();
   for (const broker of image.brokers.values()) {
@@ -67,7 +67,7 @@ function partitionViolations(image: ClusterImage, partition: PartitionImage): st
 }
 
 /** Compares the cluster metadata at two times, and lists forbidden changes, such as an epoch that decreased. */
-export function regressionsOf(before: ClusterImage, after: ClusterImage): string[] {
+export function metadataRegressionsOf(before: ClusterImage, after: ClusterImage): string[] {
   const found: string[] = [];
   if (after.nextBrokerEpoch < before.nextBrokerEpoch) found.push('the next broker epoch decreased');
   if (after.nextProducerId < before.nextProducerId) found.push('the next producer id decreased');
@@ -101,7 +101,7 @@ function topicRegressions(before: StoredTopic, after: StoredTopic): string[] {
       found.push(`${name}: another leader with the same epoch`);
     }
     const removes = was.replicas.some((id) => !now.replicas.includes(id));
-    if (removes && now.leaderEpoch === was.leaderEpoch && !isNeverLed(now))
+    if (removes && now.leaderEpoch === was.leaderEpoch && !hasNeverHadLeader(now))
       found.push(`${name}: a replica was removed within a leader epoch`);
   });
   return found;

@@ -1,11 +1,11 @@
 import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
-import type { Move } from '../parts/assignment.ts';
+import type { ReplicaMove } from '../parts/assignment.ts';
 
 export interface MovingPartition {
   readonly topic: StoredTopic;
   readonly partition: number;
   readonly placement: PartitionImage;
-  readonly move: Move;
+  readonly move: ReplicaMove;
 }
 
 /**

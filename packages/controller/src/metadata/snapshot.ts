@@ -6,14 +6,14 @@
 import type { LogIndex, Term } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
-import { replay } from '../replay.ts';
-import { FIELDS } from '../records.ts';
+import { replayMetadataRecords } from '../replay.ts';
+import { CLUSTER_METADATA_FIELDS } from '../records.ts';
 import type { MetadataRecord } from '../records.ts';
 
 export const imageToRecords = (image: ClusterImage): MetadataRecord[] =>
-  Object.values(FIELDS).flatMap(({ snapshot }) => snapshot(image));
+  Object.values(CLUSTER_METADATA_FIELDS).flatMap(({ snapshot }) => snapshot(image));
 
 export const imageFromRecords = (
   records: readonly MetadataRecord[],
   at: { readonly index: LogIndex; readonly term: Term },
-): ClusterImage => replay(EMPTY_IMAGE, records, at).image;
+): ClusterImage => replayMetadataRecords(EMPTY_IMAGE, records, at).image;

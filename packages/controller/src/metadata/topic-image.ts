@@ -33,14 +33,14 @@ export interface TopicDeletion {
  * A truncation of a mirrored topic. Replicas of partition `p` drop the records from `offsets[p]`
  * on, except those written after the truncation, whose leader epoch is above `afterEpochs[p]`.
  */
-export interface Rewind {
+export interface MirrorTopicRewind {
   /** The offset to which each partition was truncated; -1 if it was not. */
   readonly offsets: readonly number[];
   readonly afterEpochs: readonly number[];
 }
 
 /** A topic's past restores and truncations, and whether its data came from a backup or a mirror (`origin`). */
-export type StoredHistory = {
+export type StoredTopicHistory = {
   /**
    * Each partition's leader epoch just before a restore, which tells older batches from newer ones.
    * There are at most two lists: for the topic's first restore under its current name, and for its
@@ -49,7 +49,7 @@ export type StoredHistory = {
    */
   readonly restores: readonly (readonly number[])[];
   /** The truncations of the topic's logs that mirrors have made, oldest first. */
-  readonly rewinds: readonly Rewind[];
+  readonly rewinds: readonly MirrorTopicRewind[];
 } & (
   | { readonly origin: 'creation'; readonly timeline?: undefined }
   // `restoredMirror` means that the topic was restored from a backup made while it was being
@@ -65,7 +65,7 @@ interface TopicFields {
    * created with, plus a suffix if that was already in use.
    */
   readonly storageName: string;
-  readonly history: StoredHistory;
+  readonly history: StoredTopicHistory;
   /** Only services of the brokers write to an internal topic. Clients can only read it. */
   readonly internal: boolean;
   /** Settings of the topic itself, without defaults; see `topic-config.ts`. */
@@ -91,7 +91,7 @@ export const lastRestoreOf = (topic: StoredTopic | undefined): readonly number[]
   topic?.history.restores.at(-1);
 
 /** Returns the name that a topic has, or had before its deletion. */
-export const lastNameOf = (topic: StoredTopic): string =>
+export const lastTopicNameOf = (topic: StoredTopic): string =>
   isLiveTopic(topic) ? topic.name : topic.deletion.name;
 
 /** Returns what messages, logs and lists call a topic: its name if it is live, else its `hiddenTopicLabel`. */
@@ -100,4 +100,4 @@ export const topicLabelOf = (topic: StoredTopic): string =>
 
 /** Returns a text such as `orders (deleted, id …)`, which is never a valid topic name. */
 export const hiddenTopicLabel = (topic: StoredTopic): string =>
-  `${lastNameOf(topic).slice(0, LABELLED_NAME_MAX)} (deleted, id ${topic.id})`;
+  `${lastTopicNameOf(topic).slice(0, LABELLED_NAME_MAX)} (deleted, id ${topic.id})`;

@@ -4,8 +4,8 @@ import type {
   TruncationPoint,
   MirrorCheckpoint,
   MirrorEntry,
-  MirrorMoment,
-  TopicMoment,
+  MirrorFailoverPoint,
+  TopicFailoverPoint,
 } from '../parts/mirrors.ts';
 
 export interface MirrorChange {
@@ -22,10 +22,10 @@ export interface MirrorChange {
   readonly id: string;
   readonly change:
     | { readonly case: 'update'; readonly value: MirrorUpdate }
-    | { readonly case: 'follow'; readonly value: FollowedTopic }
+    | { readonly case: 'follow'; readonly value: MirrorTopicRequest }
     | { readonly case: 'transition'; readonly value: MirrorTransition }
     | { readonly case: 'removal'; readonly value: MirrorRemoval }
-    | { readonly case: 'moment'; readonly value: MomentCommit }
+    | { readonly case: 'moment'; readonly value: FailoverPointCommit }
     | { readonly case: undefined };
 }
 
@@ -35,7 +35,7 @@ type MirrorUpdate = Pick<MirrorEntry, 'sourceClusterId' | 'definition' | 'isPaus
  * A mirror's request to create a local topic, or to update its partition count and settings to
  * match the topic in the source cluster.
  */
-export interface FollowedTopic {
+export interface MirrorTopicRequest {
   readonly name: string;
   readonly topicId: string;
   readonly sourceTopicId: string;
@@ -46,16 +46,16 @@ export interface FollowedTopic {
   readonly timeline: Timeline | undefined;
 }
 
-export interface MomentCommit {
-  readonly moment: Omit<MirrorMoment, 'kind'> | undefined;
+export interface FailoverPointCommit {
+  readonly moment: Omit<MirrorFailoverPoint, 'kind'> | undefined;
   /** The offsets that a failover would truncate each mirrored topic to. Recently created topics may be missing. */
   readonly topics: readonly {
     readonly topicId: string;
-    readonly moment: TopicMoment | undefined;
+    readonly moment: TopicFailoverPoint | undefined;
   }[];
 }
 
-export interface TopicTransition {
+export interface MirroredTopicTransition {
   readonly topicId: string;
   /**
    * One offset per partition. In a `promote` event, the mirror must copy up to this offset before
@@ -77,7 +77,7 @@ export interface MirrorTransition {
    * topic stays as it is if the event does not apply to its phase.
    */
   readonly event: string;
-  readonly topics: readonly TopicTransition[];
+  readonly topics: readonly MirroredTopicTransition[];
   readonly problem: string;
   /** Whether the mirror stops adding new topics; see `MirrorEntry.isClosed`. */
   readonly closes: boolean;
@@ -99,7 +99,7 @@ export interface AlterMirror extends MirrorChange {
   readonly hideAtMs?: number;
 }
 
-export interface CheckpointProposal {
+export interface MirrorCheckpointProposal {
   readonly topicId: string;
   readonly partition: number;
   readonly leaderEpoch: number;
@@ -113,8 +113,8 @@ export interface CheckpointProposal {
   readonly timelineId: string;
 }
 
-export interface CommitCheckpoints {
+export interface CommitMirrorCheckpoints {
   readonly kind: 'commitCheckpoints';
   /** The new copy state of mirrored partitions, at most one entry per partition. Outdated entries are ignored. */
-  readonly proposals: readonly CheckpointProposal[];
+  readonly proposals: readonly MirrorCheckpointProposal[];
 }

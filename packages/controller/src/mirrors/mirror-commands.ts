@@ -10,31 +10,40 @@ import type { Uuid } from '@relevo/base/ids';
 import { branchTimeline, firstTimeline } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import { decisionOf } from '../commands.ts';
-import type { ClusterDefaults, Decision, EmptyAnswer } from '../commands.ts';
-import { hasTimelines } from '../cluster/features.ts';
+import type { ClusterDefaults, ControllerDecision, EmptyAnswer } from '../commands.ts';
+import { supportsTopicTimelines } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import type {
   AlterMirror,
-  CommitCheckpoints,
-  FollowedTopic,
+  CommitMirrorCheckpoints,
+  MirrorTopicRequest,
   MirrorRemoval,
   MirrorTransition,
-  TopicTransition,
+  MirroredTopicTransition,
 } from './mirror-changes.ts';
 import {
-  commitMoment,
+  commitFailoverPoint,
   failoverTruncationOf,
-  EMPTY_AT_MOMENT,
+  EMPTY_AT_FAILOVER_POINT,
   NO_TRUNCATION,
   onTopicFilterChanged,
-  unusedMoments,
+  discardUnusedFailoverPoints,
 } from './mirror-moments.ts';
-import { FOLLOWED_SETTINGS, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
-import { checkpointOf, followsSource, readOnlyTopic, topicsOfMirror } from '../parts/mirrors.ts';
+import {
+  MIRROR_COPIED_TOPIC_SETTINGS,
+  checkMirrorsSupported,
+  mirrorNamed,
+} from './mirror-rules.ts';
+import {
+  checkpointOf,
+  isTopicStillMirrored,
+  unpromotedMirrorTopic,
+  topicsOfMirror,
+} from '../parts/mirrors.ts';
 import type { MirrorEntry, MirrorPhase, MirroredTopic } from '../parts/mirrors.ts';
 import { producerIdCounterOf } from '../cluster/producer-id-commands.ts';
 import type { MetadataRecord } from '../records.ts';
-import { replay } from '../replay.ts';
+import { replayMetadataRecords } from '../replay.ts';
 import { rewindRecordsOf } from './rewinds.ts';
 import {
   decideAlterTopicConfig,
@@ -43,7 +52,7 @@ import {
   decideDeleteTopic,
 } from '../topics/topic-commands.ts';
 import type { LiveTopic } from '../metadata/topic-image.ts';
-import { FROZEN_SETTING } from '../topics/topic-state.ts';
+import { TOPIC_FROZEN_SETTING } from '../topics/topic-state.ts';
 import { topicRestorationRecords } from '../topics/undo-commands.ts';
 
 const MIRRORS_MAX = 100;
@@ -82,8 +91,8 @@ export function decideAlterMirror(
   image: ClusterImage,
   command: AlterMirror,
   defaults: ClusterDefaults,
-): Decision<EmptyAnswer> {
-  checkHasMirrors(image);
+): ControllerDecision<EmptyAnswer> {
+  checkMirrorsSupported(image);
   const { name, basis, id, change } = command;
   const known = image.mirrors.get(name);
   const isRepeat = known
@@ -109,7 +118,7 @@ export function decideAlterMirror(
       ]);
     }
     case 'moment':
-      return decisionOf(commitMoment(image, name, change.value));
+      return decisionOf(commitFailoverPoint(image, name, change.value));
     case 'follow':
       return decisionOf(follow(image, command, change.value, defaults));
     case 'transition':
@@ -144,7 +153,7 @@ export function checkNewMirror({ mirrors }: ClusterImage, name: string): void {
 function follow(
   image: ClusterImage,
   { name: mirror, seed }: AlterMirror,
-  wanted: FollowedTopic,
+  wanted: MirrorTopicRequest,
   defaults: ClusterDefaults,
 ): readonly MetadataRecord[] {
   const { name, sourceTopicId, partitions, config, timeline } = wanted;
@@ -153,7 +162,7 @@ function follow(
   if (entry === undefined) {
     const rest = { topicId, seed, assignment: [], validateOnly: false, internal: false };
     const wasEmpty = image.mirrorMoments.get(mirror)?.hasAllTopics === true;
-    const moment = wasEmpty ? EMPTY_AT_MOMENT : undefined;
+    const moment = wasEmpty ? EMPTY_AT_FAILOVER_POINT : undefined;
     return [
       ...decideCreateTopic(image, { kind: 'createTopic', ...wanted, ...rest }, defaults).records,
       { ...NEW_ENTRY, topicId, mirror, name, sourceTopicId, moment },
@@ -161,11 +170,11 @@ function follow(
     ];
   }
   const topic = image.topicsById.get(entry.topicId);
-  if (!topic || !followsSource(entry) || entry.sourceTopicId !== sourceTopicId) return [];
+  if (!topic || !isTopicStillMirrored(entry) || entry.sourceTopicId !== sourceTopicId) return [];
   // The commands that change settings and add partitions refuse mirrored topics. To use them here,
   // pass them a copy of the metadata in which no topic is marked as mirrored.
   const plain = { ...image, mirroredTopics: new Map() };
-  const unset = FOLLOWED_SETTINGS.filter((setting) => !config.has(setting));
+  const unset = MIRROR_COPIED_TOPIC_SETTINGS.filter((setting) => !config.has(setting));
   const settings = { kind: 'alterTopicConfig', topic: name, set: config, unset } as const;
   const growth = { kind: 'createPartitions', topic: name, partitions, seed } as const;
   return [
@@ -236,17 +245,17 @@ function rejoin(
   image: ClusterImage,
   mirror: string,
   topic: LiveTopic,
-  { cut, sourceTopicId }: TopicTransition,
+  { cut, sourceTopicId }: MirroredTopicTransition,
 ): MetadataRecord[] {
   const { id: topicId, name } = topic;
-  if (readOnlyTopic(image, topicId) !== undefined) return [];
+  if (unpromotedMirrorTopic(image, topicId) !== undefined) return [];
   const earlier = [...image.mirroredTopics.values()].filter(
     (one) => one.topicId === topicId || (one.mirror === mirror && one.name === name),
   );
   return [
     ...earlier.map((one) => ({ ...one, removed: true })),
     { ...NEW_ENTRY, phase: 'rejoining', topicId, mirror, name, sourceTopicId, cut },
-    { kind: 'topicSetting', topicId, name: FROZEN_SETTING, value: undefined },
+    { kind: 'topicSetting', topicId, name: TOPIC_FROZEN_SETTING, value: undefined },
     ...topicRestorationRecords(topic, name),
   ];
 }
@@ -256,7 +265,7 @@ const putOn = (
   topicId: Uuid,
   timeline: Timeline | undefined,
 ): MetadataRecord[] =>
-  timeline && hasTimelines(image) ? [{ kind: 'topicTimeline', topicId, timeline }] : [];
+  timeline && supportsTopicTimelines(image) ? [{ kind: 'topicTimeline', topicId, timeline }] : [];
 
 function removal(
   image: ClusterImage,
@@ -278,7 +287,7 @@ function removal(
       cut: phase === 'sealing' ? entry.cut : undefined,
     };
     if (!image.topicsById.has(topicId)) return [detached];
-    if (!named.has(topicId) || !followsSource(entry)) {
+    if (!named.has(topicId) || !isTopicStillMirrored(entry)) {
       throw new ApiError(
         'POLICY_VIOLATION',
         `topic "${name}" of mirror "${mirror.name}" is not promoted: keep it with "relevo mirror promote" or ` +
@@ -294,10 +303,10 @@ function removal(
   return [...records, { ...mirror, isClosed: false, removed: removesMirror }];
 }
 
-export function decideCommitCheckpoints(
+export function decideCommitMirrorCheckpoints(
   image: ClusterImage,
-  { proposals }: CommitCheckpoints,
-): Decision<EmptyAnswer> {
+  { proposals }: CommitMirrorCheckpoints,
+): ControllerDecision<EmptyAnswer> {
   const records: MetadataRecord[] = [];
   const sealed = new Map<Uuid, string>();
   let next: number = image.nextProducerId;
@@ -315,11 +324,11 @@ export function decideCommitCheckpoints(
     if (serial < PASSED_SERIAL_MAX) next = Math.max(next, serial + 1);
   }
   if (next > image.nextProducerId) records.push({ kind: 'producerIds', next: producerId(next) });
-  const after = replay(image, records, image).image;
+  const after = replayMetadataRecords(image, records, image).image;
   return decisionOf([
     ...records,
     ...[...sealed].flatMap(([topicId, timelineId]) => promotion(after, topicId, timelineId)),
-    ...(sealed.size > 0 ? unusedMoments(after) : []),
+    ...(sealed.size > 0 ? discardUnusedFailoverPoints(after) : []),
   ]);
 }
 

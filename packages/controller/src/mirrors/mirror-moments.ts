@@ -4,13 +4,13 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '../image.ts';
-import type { MomentCommit } from './mirror-changes.ts';
-import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
+import type { FailoverPointCommit } from './mirror-changes.ts';
+import { isTopicStillMirrored, topicsOfMirror } from '../parts/mirrors.ts';
 import type {
   TruncationPoint,
   MirroredTopic,
-  MirrorMoment,
-  TopicMoment,
+  MirrorFailoverPoint,
+  TopicFailoverPoint,
 } from '../parts/mirrors.ts';
 import type { MetadataRecord } from '../records.ts';
 
@@ -26,7 +26,7 @@ export const NO_TRUNCATION: TruncationPoint = {
   notes: [],
 };
 
-export const NO_MOMENT: MirrorMoment = {
+export const NO_FAILOVER_POINT: MirrorFailoverPoint = {
   kind: 'mirrorMoment',
   mirror: '',
   version: 0,
@@ -38,7 +38,7 @@ export const NO_MOMENT: MirrorMoment = {
 };
 
 /** When a failover rolls back to a time before a topic existed, these offsets truncate that topic to empty. */
-export const EMPTY_AT_MOMENT: TopicMoment = {
+export const EMPTY_AT_FAILOVER_POINT: TopicFailoverPoint = {
   starts: [0],
   stables: [0],
   ends: [0],
@@ -46,19 +46,23 @@ export const EMPTY_AT_MOMENT: TopicMoment = {
 };
 
 /** Builds an id for a mirror's snapshot of group state. It starts with the metadata log index, to order the ids. */
-export const stateSnapshotId = ({ index }: ClusterImage, unique: string): string =>
+export const mirrorGroupSnapshotId = ({ index }: ClusterImage, unique: string): string =>
   `${index}-${unique}`;
 
 /** Whether a mirror's snapshot of the source cluster's groups has been superseded, or its mirror was removed. */
-export function isObsoleteState(image: ClusterImage, mirror: string, stateId: string): boolean {
+export function isMirrorSnapshotObsolete(
+  image: ClusterImage,
+  mirror: string,
+  stateId: string,
+): boolean {
   const inUse = image.mirrors.has(mirror)
-    ? (image.mirrorMoments.get(mirror) ?? NO_MOMENT).stateId
-    : stateSnapshotId(image, '');
+    ? (image.mirrorMoments.get(mirror) ?? NO_FAILOVER_POINT).stateId
+    : mirrorGroupSnapshotId(image, '');
   return Number.parseInt(stateId, 10) < Number.parseInt(inUse, 10);
 }
 
 /** Returns metadata records that discard the rollback point of each mirror that no longer copies any topic. */
-export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
+export const discardUnusedFailoverPoints = (image: ClusterImage): MetadataRecord[] =>
   [...image.mirrorMoments.values()]
     .filter(
       ({ mirror, timeMs }) =>
@@ -68,20 +72,20 @@ export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
         ),
     )
     .map(({ mirror, version }) => ({
-      ...NO_MOMENT,
+      ...NO_FAILOVER_POINT,
       mirror,
       version: version + 1,
-      stateId: stateSnapshotId(image, ''),
+      stateId: mirrorGroupSnapshotId(image, ''),
     }));
 
 /**
  * Stores a mirror's new failover point: the consistent state of the source cluster that a failover
  * would roll back to. Throws if the request is outdated, or a failover is running.
  */
-export function commitMoment(
+export function commitFailoverPoint(
   image: ClusterImage,
   mirror: string,
-  { moment, topics }: MomentCommit,
+  { moment, topics }: FailoverPointCommit,
 ): MetadataRecord[] {
   const entries = topicsOfMirror(image, mirror);
   const isLive = ({ topicId }: MirroredTopic): boolean => image.topicsById.has(topicId);
@@ -96,10 +100,11 @@ export function commitMoment(
     );
   };
   if (
-    moment?.version !== (image.mirrorMoments.get(mirror) ?? NO_MOMENT).version + 1 ||
-    isObsoleteState(image, mirror, moment.stateId) ||
+    moment?.version !== (image.mirrorMoments.get(mirror) ?? NO_FAILOVER_POINT).version + 1 ||
+    isMirrorSnapshotObsolete(image, mirror, moment.stateId) ||
     entries.some(
-      (one) => (isLive(one) && one.phase === 'rewinding') || (followsSource(one) && goesBack(one)),
+      (one) =>
+        (isLive(one) && one.phase === 'rewinding') || (isTopicStillMirrored(one) && goesBack(one)),
     )
   )
     throw new ApiError('NOT_COORDINATOR', `the moment of mirror "${mirror}" has changed meanwhile`);
@@ -110,9 +115,9 @@ export function commitMoment(
     phase === 'rejoining' && given.has(topicId);
   if (entries.some(rejoins))
     for (const one of entries)
-      if (isLive(one) && one.cut === undefined) given.set(one.topicId, EMPTY_AT_MOMENT);
+      if (isLive(one) && one.cut === undefined) given.set(one.topicId, EMPTY_AT_FAILOVER_POINT);
   const changed = entries
-    .filter((entry) => followsSource(entry) || rejoins(entry))
+    .filter((entry) => isTopicStillMirrored(entry) || rejoins(entry))
     .filter((entry) => given.has(entry.topicId) || !isLive(entry))
     .filter((entry) => JSON.stringify(entry.moment) !== JSON.stringify(given.get(entry.topicId)));
   return [
@@ -132,7 +137,7 @@ export function onTopicFilterChanged(image: ClusterImage, mirror: string): Metad
 
 /** Returns the offsets to which a failover truncates a mirrored topic. The lists are empty if none are known. */
 export function failoverTruncationOf(
-  mirror: MirrorMoment | undefined,
+  mirror: MirrorFailoverPoint | undefined,
   { moment }: MirroredTopic,
 ): TruncationPoint {
   if (mirror === undefined) return NO_TRUNCATION;

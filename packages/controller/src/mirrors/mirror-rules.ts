@@ -1,6 +1,11 @@
 /** Validates commands that change mirrors, and lists the topic settings that a mirror copies from its source. */
 import { ApiError } from '@relevo/base/errors';
-import { METADATA_VERSION, MIRRORS_LEVEL, TIMELINES_LEVEL, levelOf } from '../cluster/features.ts';
+import {
+  METADATA_VERSION,
+  MIRRORS_LEVEL,
+  TIMELINES_LEVEL,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { MirrorEntry } from '../parts/mirrors.ts';
 
@@ -9,7 +14,7 @@ import type { MirrorEntry } from '../parts/mirrors.ts';
  * This cluster's defaults may differ: a shorter retention, for example, would delete copied
  * records.
  */
-export const PINNED_SETTINGS: readonly string[] = [
+export const MIRROR_PINNED_TOPIC_SETTINGS: readonly string[] = [
   ...['cleanup.policy', 'retention.ms', 'retention.bytes', 'delete.retention.ms'],
   ...['message.timestamp.type', 'max.message.bytes'],
 ];
@@ -18,8 +23,8 @@ export const PINNED_SETTINGS: readonly string[] = [
  * The topic settings that a mirror copies from its source. The remaining ones are about the brokers
  * and disks of one cluster.
  */
-export const FOLLOWED_SETTINGS: readonly string[] = [
-  ...PINNED_SETTINGS,
+export const MIRROR_COPIED_TOPIC_SETTINGS: readonly string[] = [
+  ...MIRROR_PINNED_TOPIC_SETTINGS,
   ...['min.compaction.lag.ms', 'max.compaction.lag.ms', 'min.cleanable.dirty.ratio'],
   ...['message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'],
   ...['segment.bytes', 'segment.ms', 'index.interval.bytes', 'compression.type'],
@@ -32,14 +37,14 @@ export const FOLLOWED_SETTINGS: readonly string[] = [
   ]),
 ];
 
-export const checkHasMirrors = (image: ClusterImage): void =>
+export const checkMirrorsSupported = (image: ClusterImage): void =>
   checkLevel(image, 'mirrors', MIRRORS_LEVEL);
 
-export const checkHasTimelines = (image: ClusterImage): void =>
+export const checkTimelinesSupported = (image: ClusterImage): void =>
   checkLevel(image, 'switch and rejoin', TIMELINES_LEVEL);
 
 function checkLevel({ features }: ClusterImage, what: string, level: number): void {
-  if (levelOf(features, METADATA_VERSION) >= level) return;
+  if (finalizedFeatureLevel(features, METADATA_VERSION) >= level) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
     `${what} need ${METADATA_VERSION} ${level}: upgrade all nodes, and remove metadata.version.max if it is set`,

@@ -3,7 +3,7 @@
  * in a failover, and when a former source becomes the mirror. They save the records first.
  */
 import type { ClusterImage } from '../image.ts';
-import { NO_POINTER, pointerOf } from '../parts/archive.ts';
+import { NO_ARCHIVE_POINTER, archivePointerOf } from '../parts/archive.ts';
 import type { ArchivePointer } from '../parts/archive.ts';
 import type { MetadataRecord } from '../records.ts';
 import type { LiveTopic, StoredTopic } from '../metadata/topic-image.ts';
@@ -27,7 +27,7 @@ export const rewindsOf = (topic: StoredTopic | undefined, partition: number): Pa
     .filter(({ offset }) => offset >= 0);
 
 /** Whether the batch has records that a mirror ordered to be truncated. A lagging replica may still hold them. */
-export const isRewound = (
+export const isBatchRewoundByMirror = (
   topic: StoredTopic | undefined,
   partition: number,
   batch: { readonly leaderEpoch: number; readonly nextOffset: number },
@@ -54,7 +54,7 @@ export function rewindRecordsOf(
   return [
     { kind: 'topicRewind', topicId: topic.id, offsets, afterEpochs },
     ...offsets.flatMap((offset, partition): MetadataRecord[] => {
-      const before = pointerOf(image, topic.id, partition);
+      const before = archivePointerOf(image, topic.id, partition);
       if (offset < 0 || (before.endOffset <= offset && before.seed === undefined)) return [];
       const pointer = { ...endingAt(before, offset), seed: undefined, version: before.version + 1 };
       return [{ kind: 'pointerChange', topicId: topic.id, partition, pointer }];
@@ -67,5 +67,5 @@ function endingAt(pointer: ArchivePointer, endOffset: number): ArchivePointer {
   const { manifest, startOffset, isTiered, pausedUntilMs } = pointer;
   if (pointer.endOffset <= endOffset) return pointer;
   if (manifest && startOffset < endOffset) return { ...pointer, endOffset, lastEpoch: UNCUT_EPOCH };
-  return { ...NO_POINTER, startOffset: endOffset, endOffset, isTiered, pausedUntilMs };
+  return { ...NO_ARCHIVE_POINTER, startOffset: endOffset, endOffset, isTiered, pausedUntilMs };
 }

@@ -5,7 +5,7 @@
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { isEligible } from '../image.ts';
+import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage, StoredTopic } from '../image.ts';
 import { addingReplicasOf } from './moves.ts';
 import { movingPartitions } from '../metadata/moving-partitions.ts';
@@ -13,9 +13,9 @@ import { movingPartitions } from '../metadata/moving-partitions.ts';
 type Side = 'leader' | 'follower';
 
 /** `leader.` or `follower.replication.throttled.rate` of a broker; undefined: it has none. */
-export type ThrottleOf = (broker: BrokerId, side: Side) => number | undefined;
+export type ReplicationThrottleLookup = (broker: BrokerId, side: Side) => number | undefined;
 
-export interface LeaderCopies {
+export interface LeaderReplicaCopies {
   readonly copies: readonly {
     readonly topicId: string;
     readonly partition: number;
@@ -27,12 +27,12 @@ export interface LeaderCopies {
   readonly shares: ReadonlyMap<string, number>;
 }
 
-export function copiesLedBy(
+export function replicaCopiesLedBy(
   image: ClusterImage,
   id: BrokerId,
-  throttleOf: ThrottleOf,
-): LeaderCopies {
-  const copies: LeaderCopies['copies'][number][] = [];
+  throttleOf: ReplicationThrottleLookup,
+): LeaderReplicaCopies {
+  const copies: LeaderReplicaCopies['copies'][number][] = [];
   const counts = new Map<string, { readonly rate: number; all: number; here: number }>();
   const throttles = new Map<string, number | undefined>();
   for (const { topic, partition, placement, move } of movingPartitions(image)) {
@@ -54,7 +54,7 @@ export function copiesLedBy(
         copies.push({ topicId: topic.id, partition, target, limits: [...rates.keys()] });
       // Throttle rates are divided among the replicas being copied. Skip a replica whose broker is
       // unavailable, because its share would go unused.
-      if (!isEligible(image, target)) continue;
+      if (!isBrokerEligibleToLead(image, target)) continue;
       for (const [key, rate] of rates) {
         const count = counts.get(key) ?? { rate, all: 0, here: 0 };
         counts.set(key, count);

@@ -10,19 +10,23 @@ import type {
   AlterMoves,
   AlterMovesAnswer,
   ClusterDefaults,
-  Decision,
+  ControllerDecision,
   MoveOutcome,
   MoveTarget,
 } from '../commands.ts';
 import {
   changePartition,
   brokerConditionsOf,
-  mustHandOver,
+  moveNeedsLeaderApproval,
   electionRulesOf,
 } from '../leaders/elections.ts';
 import type { ElectionRules } from '../leaders/elections.ts';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '../cluster/features.ts';
-import { isNeverLed } from '../image.ts';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
+import { hasNeverHadLeader } from '../image.ts';
 import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
 import {
   assignmentAfterMove,
@@ -48,7 +52,7 @@ export function decideAlterMoves(
   image: ClusterImage,
   command: AlterMoves,
   defaults: ClusterDefaults,
-): Decision<AlterMovesAnswer> {
+): ControllerDecision<AlterMovesAnswer> {
   checkMovesLevel(image);
   checkRequest(command);
   const records: PartitionChangeRecord[] = [];
@@ -75,10 +79,11 @@ export function decideAlterMoves(
 
 /** Throws UNSUPPORTED_VERSION until all nodes can move replicas. */
 export function checkMovesLevel(image: ClusterImage): void {
-  if (levelOf(image.features, METADATA_VERSION) >= MOVES_LEVEL) return;
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL)
+    return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
-    `replicas cannot move yet: that needs ${METADATA_VERSION} ${MOVES_LEVEL}, which the cluster uses once ` +
+    `replicas cannot move yet: that needs ${METADATA_VERSION} ${REPLICA_MOVES_FEATURE_LEVEL}, which the cluster uses once ` +
       'all nodes support it; "relevo cluster status" says what it waits for',
   );
 }
@@ -126,7 +131,7 @@ function changeFor(
   // of the balancer (the only caller that sets `topicId`).
   if (target.topicId === undefined && target.replicas.length > 0)
     budget.take(topicLabelOf(topic), to, targetReplicasOf(known));
-  if (isNeverLed(known)) {
+  if (hasNeverHadLeader(known)) {
     // A partition that never had a leader is empty, so its reassignment completes at once.
     const moved = assignmentAfterMove(assignment);
     return {
@@ -246,7 +251,7 @@ function cancelled(
   const isEnough = kept.length >= Math.min(rules.minIsr(known), complete.length);
   if (serves && isEnough && keepsMinRacks(complete, kept, rules.racks)) {
     const circumstances = { image: known, conditions: brokerConditionsOf(image), rules };
-    return isr.some((id) => !move.from.includes(id) && mustHandOver(id, circumstances))
+    return isr.some((id) => !move.from.includes(id) && moveNeedsLeaderApproval(id, circumstances))
       ? assignmentMovingTo(known, {
           to: move.from,
           reason: 'cancel',

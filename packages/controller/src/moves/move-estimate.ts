@@ -12,7 +12,7 @@ const ASSUMED_BYTES_PER_SECOND = 50 * 2 ** 20;
  */
 const START_MS = 1000;
 
-export interface PlannedCopy {
+export interface PlannedReplicaCopy {
   /** The replicas before the reassignment. The first is assumed to be the leader. */
   readonly from: readonly BrokerId[];
   readonly to: readonly BrokerId[];
@@ -24,7 +24,7 @@ export interface PlannedCopy {
  * Estimates how long the moves take, from the broker that sends or receives the most.
  * `bytesPerSecond` is their shared rate limit, or 0 for none.
  */
-export function estimateMovesMs(moves: Iterable<PlannedCopy>, bytesPerSecond = 0): number {
+export function estimateMovesMs(moves: Iterable<PlannedReplicaCopy>, bytesPerSecond = 0): number {
   const byBroker = new Map<BrokerId | undefined, number>();
   const add = (id: BrokerId | undefined, bytes: number): void =>
     void byBroker.set(id, (byBroker.get(id) ?? 0) + bytes);

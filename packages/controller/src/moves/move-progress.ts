@@ -2,8 +2,8 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
-import type { ClusterLoad, CopyObstacle } from '../brokers/cluster-load.ts';
-import { isEligible } from '../image.ts';
+import type { ClusterLoad, ReplicaCopyObstacle } from '../brokers/cluster-load.ts';
+import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import { addingReplicasOf } from './moves.ts';
 import { movingPartitions } from '../metadata/moving-partitions.ts';
@@ -126,12 +126,13 @@ function stallOf(
   if (!keepsMinRacks([...isr, ...elr], move.to, racks))
     return `the target spans ${describeRackShortage(move.to, racks)}: choose another, ${OR_CANCEL}`;
   const adding = addingReplicasOf(placement);
-  const isServing = (id: BrokerId): boolean => isr.includes(id) && isEligible(image, id);
+  const isServing = (id: BrokerId): boolean =>
+    isr.includes(id) && isBrokerEligibleToLead(image, id);
   // Find the replicas that the reassignment waits for: the added replicas that are not in sync. If
   // all added replicas are in sync, look at the whole target assignment instead.
   const lacking = (adding.every(isServing) ? move.to : adding).filter((id) => !isServing(id));
   for (const id of lacking) {
-    if (!isEligible(image, id)) return `broker ${id} is down: start it, ${OR_CANCEL}`;
+    if (!isBrokerEligibleToLead(image, id)) return `broker ${id} is down: start it, ${OR_CANCEL}`;
     const disk = load.broker(id);
     if (disk !== undefined && disk.freeBytes - disk.reserveBytes < ROOM_BYTES_MIN)
       return `the disk of broker ${id} is full: free space there, ${OR_CANCEL}`;
@@ -144,9 +145,9 @@ function stallOf(
   return '';
 }
 
-const isObstacle = (text: string): text is CopyObstacle => Object.hasOwn(OBSTACLES, text);
+const isObstacle = (text: string): text is ReplicaCopyObstacle => Object.hasOwn(OBSTACLES, text);
 
-const OBSTACLES: Record<CopyObstacle, (leader: BrokerId, target: BrokerId) => string> = {
+const OBSTACLES: Record<ReplicaCopyObstacle, (leader: BrokerId, target: BrokerId) => string> = {
   unconnected: (leader, target) =>
     `broker ${target} does not ask broker ${leader} for the records: check its log, and the network between them`,
   unconfirmed: (leader, target) =>

@@ -17,7 +17,7 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { assignmentOf } from '../parts/assignment.ts';
-import type { Assignment, Move } from '../parts/assignment.ts';
+import type { Assignment, ReplicaMove } from '../parts/assignment.ts';
 import type { PartitionImage } from '../parts/partitions.ts';
 import { minInSync } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
@@ -61,7 +61,7 @@ export const minInSyncOf = (settings: TopicSettings, partition: Assignment): num
  */
 export function assignmentMovingTo(
   partition: PartitionImage,
-  move: Omit<Move, 'from'>,
+  move: Omit<ReplicaMove, 'from'>,
 ): Assignment {
   const { replicas, isr, elr, placedByHand } = partition;
   const from = partition.move?.from ?? replicas;

@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type {
   ClusterDefaults,
-  Decision,
+  ControllerDecision,
   SetReplicationFactor,
   SetReplicationFactorAnswer,
 } from '../commands.ts';
@@ -25,7 +25,7 @@ export function decideSetReplicationFactor(
   image: ClusterImage,
   command: SetReplicationFactor,
   defaults: ClusterDefaults,
-): Decision<SetReplicationFactorAnswer> {
+): ControllerDecision<SetReplicationFactorAnswer> {
   checkMovesLevel(image);
   const { replicationFactor, limit, seed } = command;
   const topic = topicNamed(image, command.topic);

@@ -4,12 +4,12 @@
  * restore a right that has since been revoked.
  */
 import { validateText } from './limits.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 const KEPT = 1000;
 const ID_MAX = 64;
 
-export interface AppliedChange {
+export interface AppliedSecurityChange {
   readonly kind: 'appliedChange';
   readonly id: string;
 }
@@ -19,15 +19,18 @@ export interface AppliedChangesState {
   readonly appliedChanges: readonly string[];
 }
 
-export const APPLIED_CHANGE_FIELDS: FieldDefinitions<AppliedChangesState, AppliedChange> = {
+export const APPLIED_CHANGE_FIELDS: MetadataFieldDefinitions<
+  AppliedChangesState,
+  AppliedSecurityChange
+> = {
   appliedChanges: {
     empty: [],
     snapshot: ({ appliedChanges }) => appliedChanges.map((id) => ({ kind: 'appliedChange', id })),
   },
 };
 
-export const APPLIED_CHANGE_RECORDS: RecordDefinitions<
-  AppliedChange,
+export const APPLIED_CHANGE_RECORDS: MetadataRecordDefinitions<
+  AppliedSecurityChange,
   Draft<AppliedChangesState>
 > = {
   appliedChange: {

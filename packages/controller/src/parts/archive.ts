@@ -6,7 +6,7 @@ import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 export interface ArchiveState {
   /**
@@ -14,7 +14,7 @@ export interface ArchiveState {
    */
   readonly archive: ArchiveChange | undefined;
   /** The restore points by id, oldest first. */
-  readonly points: ReadonlyMap<string, PointChange>;
+  readonly points: ReadonlyMap<string, RestorePointChange>;
   /**
    * Where each partition's records are in the object store, by topic id and partition. This is kept
    * apart from the topics' metadata, so that an upload does not look like a topic change.
@@ -46,7 +46,7 @@ export interface ArchiveChange {
   readonly firstProducerSerial: number;
 }
 
-export interface PointChange {
+export interface RestorePointChange {
   readonly kind: 'pointChange';
   readonly id: string;
   readonly timeMs: number;
@@ -60,7 +60,7 @@ export interface PointChange {
   readonly removed: boolean;
 }
 
-export interface PointerChange {
+export interface ArchivePointerChange {
   readonly kind: 'pointerChange';
   readonly topicId: Uuid;
   readonly partition: number;
@@ -100,9 +100,9 @@ export interface ArchivePointer {
   readonly pausedUntilMs: number;
 }
 
-export type ArchiveRecord = ArchiveChange | PointChange | PointerChange;
+export type ArchiveMetadataRecord = ArchiveChange | RestorePointChange | ArchivePointerChange;
 
-export const NO_POINTER: ArchivePointer = {
+export const NO_ARCHIVE_POINTER: ArchivePointer = {
   version: 0,
   manifest: undefined,
   startOffset: 0,
@@ -114,14 +114,17 @@ export const NO_POINTER: ArchivePointer = {
   pausedUntilMs: 0,
 };
 
-export const pointerOf = (state: ArchiveState, topicId: Uuid, partition: number): ArchivePointer =>
-  state.pointers.get(topicId)?.get(partition) ?? NO_POINTER;
+export const archivePointerOf = (
+  state: ArchiveState,
+  topicId: Uuid,
+  partition: number,
+): ArchivePointer => state.pointers.get(topicId)?.get(partition) ?? NO_ARCHIVE_POINTER;
 
 /** Whether the object store may have the only copy of some records. */
-export const hasRemotePart = ({ isTiered, manifest }: ArchivePointer): boolean =>
+export const hasRemoteOnlyRecords = ({ isTiered, manifest }: ArchivePointer): boolean =>
   isTiered && manifest !== undefined;
 
-export const ARCHIVE_FIELDS: FieldDefinitions<ArchiveState, ArchiveRecord> = {
+export const ARCHIVE_FIELDS: MetadataFieldDefinitions<ArchiveState, ArchiveMetadataRecord> = {
   archive: { empty: undefined, snapshot: ({ archive }) => (archive ? [archive] : []) },
   points: { empty: new Map(), snapshot: ({ points }) => [...points.values()] },
   pointers: {
@@ -138,7 +141,10 @@ export const ARCHIVE_FIELDS: FieldDefinitions<ArchiveState, ArchiveRecord> = {
   },
 };
 
-export const ARCHIVE_RECORDS: RecordDefinitions<ArchiveRecord, Draft<ArchiveState>> = {
+export const ARCHIVE_RECORDS: MetadataRecordDefinitions<
+  ArchiveMetadataRecord,
+  Draft<ArchiveState>
+> = {
   archiveChange: {
     parse: (fields) => ({ ...fields, kind: 'archiveChange' }),
     validate: ({ generation }) => validateText('the generation', generation, 1),
@@ -164,20 +170,23 @@ export const ARCHIVE_RECORDS: RecordDefinitions<ArchiveRecord, Draft<ArchiveStat
 
   pointerChange: {
     parse: (fields) => ({ ...fields, kind: 'pointerChange', topicId: uuid(fields.topicId) }),
-    validate: ({ pointer = NO_POINTER }) => validatePointer(pointer),
-    replay({ topicId, partition, pointer = NO_POINTER }, { state, writable }) {
+    validate: ({ pointer = NO_ARCHIVE_POINTER }) => validateArchivePointer(pointer),
+    replay({ topicId, partition, pointer = NO_ARCHIVE_POINTER }, { state, writable }) {
       const ofTopic = writable(state.pointers.get(topicId) ?? new Map<number, ArchivePointer>());
       state.pointers = writable(state.pointers).set(topicId, ofTopic.set(partition, pointer));
     },
   },
 };
 
-export const validatePointer = ({ startOffset, endOffset }: ArchivePointer): string | undefined =>
+export const validateArchivePointer = ({
+  startOffset,
+  endOffset,
+}: ArchivePointer): string | undefined =>
   startOffset >= 0 && startOffset <= endOffset
     ? undefined
     : `${startOffset} to ${endOffset} is not a range of offsets`;
 
-export function dropPointers(topicId: Uuid, { state, writable }: Draft<ArchiveState>): void {
+export function dropArchivePointers(topicId: Uuid, { state, writable }: Draft<ArchiveState>): void {
   if (!state.pointers.has(topicId)) return;
   const pointers = writable(state.pointers);
   pointers.delete(topicId);

@@ -1,8 +1,8 @@
 /** Where the replicas of a partition are, and where they are moving. `../moves/moves.ts` has the rules. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { validateMembers, validateText } from './limits.ts';
-import type { Plain } from './part.ts';
+import { validateBrokerIdList, validateText } from './limits.ts';
+import type { UnbrandedValue } from './part.ts';
 
 export interface Assignment {
   /**
@@ -11,7 +11,7 @@ export interface Assignment {
    */
   readonly replicas: readonly BrokerId[];
   /** The running reassignment, if there is one. Needs metadata.version 8. */
-  readonly move?: Move | undefined;
+  readonly move?: ReplicaMove | undefined;
   /**
    * Whether a user has chosen the partition's replicas, in which case the balancer leaves them
    * where they are. Needs metadata.version 8.
@@ -19,7 +19,7 @@ export interface Assignment {
   readonly placedByHand?: boolean | undefined;
 }
 
-export interface Move {
+export interface ReplicaMove {
   /**
    * The replicas before the reassignment. Cancelling it restores these replicas, even if its target
    * (`to`) was changed in between.
@@ -60,21 +60,27 @@ export const assignmentOf = ({ replicas, move, placedByHand }: Assignment): Assi
   ...(placedByHand === true && { placedByHand }),
 });
 
-export const parseAssignment = (fields: Plain<Assignment>): Assignment =>
+export const parseAssignment = (fields: UnbrandedValue<Assignment>): Assignment =>
   assignmentOf({
     replicas: fields.replicas.map(brokerId),
     move: fields.move && parseMove(fields.move),
     placedByHand: fields.placedByHand,
   });
 
-function parseMove({ from, to, reason, bytesPerSecond, limitId }: Plain<Move>): Move {
+function parseMove({
+  from,
+  to,
+  reason,
+  bytesPerSecond,
+  limitId,
+}: UnbrandedValue<ReplicaMove>): ReplicaMove {
   const known = MOVE_REASONS.find((each) => each === reason);
   if (known === undefined) throw new RangeError('a move has an unknown reason');
   return { from: from.map(brokerId), to: to.map(brokerId), reason: known, bytesPerSecond, limitId };
 }
 
 export function validateAssignment({ replicas, move }: Assignment): string | undefined {
-  const problem = validateMembers(replicas, 1);
+  const problem = validateBrokerIdList(replicas, 1);
   if (problem !== undefined || move === undefined) return problem;
   const { from, to, bytesPerSecond, limitId } = move;
   if (!from.every((id) => replicas.includes(id)) || !to.every((id, at) => replicas[at] === id))
@@ -82,6 +88,8 @@ export function validateAssignment({ replicas, move }: Assignment): string | und
   if (!Number.isSafeInteger(bytesPerSecond) || bytesPerSecond < 0)
     return 'the limit of a move is invalid';
   return (
-    validateMembers(from, 1) ?? validateMembers(to, 1) ?? validateText('the limit id', limitId, 0)
+    validateBrokerIdList(from, 1) ??
+    validateBrokerIdList(to, 1) ??
+    validateText('the limit id', limitId, 0)
   );
 }

@@ -3,8 +3,8 @@ import { assert } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokersState } from './brokers.ts';
-import { validateMembers, validateText } from './limits.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import { validateBrokerIdList, validateText } from './limits.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 /**
  * How many data directories of decommissioned brokers are remembered, to keep them from registering
@@ -46,7 +46,7 @@ export type BalancerRecord =
   | ({ readonly kind: 'directoryRetirement' } & RetiredDirectory);
 
 /** `balancer.mode` if nobody has set it. */
-export const defaultModeOf = ({ isAutoByDefault }: BalancerImage): 'auto' | 'suggest' =>
+export const defaultBalancerMode = ({ isAutoByDefault }: BalancerImage): 'auto' | 'suggest' =>
   isAutoByDefault ? 'auto' : 'suggest';
 
 const IDLE: BalancerImage = {
@@ -56,7 +56,7 @@ const IDLE: BalancerImage = {
   lost: [],
 };
 
-export const BALANCER_FIELDS: FieldDefinitions<BalancerState, BalancerRecord> = {
+export const BALANCER_FIELDS: MetadataFieldDefinitions<BalancerState, BalancerRecord> = {
   balancer: {
     empty: IDLE,
     snapshot: ({ balancer }) =>
@@ -76,7 +76,7 @@ export const BALANCER_FIELDS: FieldDefinitions<BalancerState, BalancerRecord> = 
   },
 };
 
-export const BALANCER_RECORDS: RecordDefinitions<
+export const BALANCER_RECORDS: MetadataRecordDefinitions<
   BalancerRecord,
   Draft<BalancerState & BrokersState>
 > = {
@@ -88,7 +88,7 @@ export const BALANCER_RECORDS: RecordDefinitions<
     },
     validate: ({ bytesPerSecond, lost }) =>
       Number.isSafeInteger(bytesPerSecond) && bytesPerSecond >= 0
-        ? validateMembers(lost, 0)
+        ? validateBrokerIdList(lost, 0)
         : 'the limit of a rebalance is invalid',
     replay({ isAutoByDefault, rebalance, bytesPerSecond, lost }, { state }) {
       state.balancer = { isAutoByDefault, rebalance, bytesPerSecond, lost };
@@ -101,7 +101,7 @@ export const BALANCER_RECORDS: RecordDefinitions<
       ...fields,
       brokerId: brokerId(fields.brokerId),
     }),
-    validate: (record) => validateMembers([record.brokerId], 1),
+    validate: (record) => validateBrokerIdList([record.brokerId], 1),
     replay({ brokerId: id, isActive }, { state }) {
       assert(state.brokers.has(id), 'a broker is registered while it is decommissioned', { id });
       const others = [...state.decommissioning].filter((other) => other !== id);
@@ -116,7 +116,7 @@ export const BALANCER_RECORDS: RecordDefinitions<
       brokerId: brokerId(fields.brokerId),
     }),
     validate: (record) =>
-      validateMembers([record.brokerId], 1) ??
+      validateBrokerIdList([record.brokerId], 1) ??
       validateText('the directory id', record.directoryId, 1),
     replay({ brokerId: id, directoryId }, { state }) {
       const retired = { brokerId: id, directoryId };

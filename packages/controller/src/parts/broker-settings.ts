@@ -3,7 +3,7 @@ import { NO_BROKER, brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 /** In place of a broker's id: the setting is for all nodes. */
 export const ALL_BROKERS: BrokerId = NO_BROKER;
@@ -26,7 +26,10 @@ export interface BrokerSettingRecord {
   readonly value: string | undefined;
 }
 
-export const BROKER_SETTING_FIELDS: FieldDefinitions<BrokerSettingsState, BrokerSettingRecord> = {
+export const BROKER_SETTING_FIELDS: MetadataFieldDefinitions<
+  BrokerSettingsState,
+  BrokerSettingRecord
+> = {
   brokerSettings: {
     empty: new Map(),
     snapshot: ({ brokerSettings }) =>
@@ -41,7 +44,7 @@ export const BROKER_SETTING_FIELDS: FieldDefinitions<BrokerSettingsState, Broker
   },
 };
 
-export const BROKER_SETTING_RECORDS: RecordDefinitions<
+export const BROKER_SETTING_RECORDS: MetadataRecordDefinitions<
   BrokerSettingRecord,
   Draft<BrokerSettingsState>
 > = {

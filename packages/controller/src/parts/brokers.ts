@@ -6,7 +6,12 @@ import type { BrokerSettingsState } from './broker-settings.ts';
 import type { CountersState } from './counters.ts';
 import { COUNTER_MAX, validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
+import type {
+  Draft,
+  MetadataFieldDefinitions,
+  UnbrandedFields,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 const LISTENERS_MAX = 64;
 const ADDRESS = /^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]{1,255}):\d{1,5}$/;
@@ -39,12 +44,12 @@ export interface BrokerImage {
    * Set while the broker is marked as slow. It still replicates, but is a leader or ISR member only
    * where a partition needs it. A restart clears the mark, unless an operator has set it.
    */
-  readonly degradation?: Degradation;
+  readonly degradation?: SlowBrokerDegradation;
 }
 
 const CAUSES = ['disk', 'link', 'fencings', 'operator'] as const;
 
-export interface Degradation {
+export interface SlowBrokerDegradation {
   readonly cause: (typeof CAUSES)[number];
   /** Why the broker was marked as degraded, as a message for operators that includes the measurements. */
   readonly reason: string;
@@ -98,7 +103,7 @@ export interface BrokerStateRecord {
 export interface BrokerDegradationRecord {
   readonly kind: 'brokerDegradation';
   readonly brokerId: BrokerId;
-  readonly degradation: Degradation | undefined;
+  readonly degradation: SlowBrokerDegradation | undefined;
 }
 
 /** Forgets a fenced broker that has no replicas, and its settings. Needs metadata.version 2. */
@@ -108,7 +113,7 @@ export interface BrokerRemovalRecord {
   readonly brokerEpoch: BrokerEpoch;
 }
 
-export const BROKER_FIELDS: FieldDefinitions<BrokersState, BrokerRecord> = {
+export const BROKER_FIELDS: MetadataFieldDefinitions<BrokersState, BrokerRecord> = {
   brokers: {
     empty: new Map(),
     snapshot: ({ brokers }) => sortedByKey(brokers).flatMap(([, broker]) => brokerRecords(broker)),
@@ -119,7 +124,7 @@ interface BrokersDraft extends Draft<BrokersState & BrokerSettingsState & Counte
   readonly topics: { hasReplicas(id: BrokerId): boolean };
 }
 
-export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
+export const BROKER_RECORDS: MetadataRecordDefinitions<BrokerRecord, BrokersDraft> = {
   brokerRegistration: {
     parse: (fields) => ({ kind: 'brokerRegistration', ...fields, ...parseIds(fields) }),
     validate: (record) => validateIds(record) ?? validateRegistration(record),
@@ -232,7 +237,7 @@ export function validateRegistration(
   );
 }
 
-function parseCause(text: string): Degradation['cause'] {
+function parseCause(text: string): SlowBrokerDegradation['cause'] {
   const cause = CAUSES.find((each) => each === text);
   if (cause === undefined) throw new RangeError('a degradation has an unknown cause');
   return cause;
@@ -240,7 +245,7 @@ function parseCause(text: string): Degradation['cause'] {
 
 type BrokerIds = Pick<BrokerStateRecord, 'brokerId' | 'brokerEpoch'>;
 
-const parseIds = (fields: PlainFields<BrokerIds>): BrokerIds => ({
+const parseIds = (fields: UnbrandedFields<BrokerIds>): BrokerIds => ({
   brokerId: brokerId(fields.brokerId),
   brokerEpoch: brokerEpoch(fields.brokerEpoch),
 });

@@ -12,16 +12,17 @@ export type BucketedMap<K extends Key, Value> = ReadonlyMap<number, ReadonlyMap<
 
 const BUCKETS = 251;
 
-export const valueIn = <K extends Key, Value>(
+export const bucketedMapGet = <K extends Key, Value>(
   map: BucketedMap<K, Value>,
   key: K,
 ): Value | undefined => map.get(bucketOf(key))?.get(key);
 
-export const entriesIn = <K extends Key, Value>(map: BucketedMap<K, Value>): [K, Value][] =>
-  sortedByKey([...map.values()].flatMap((bucket) => [...bucket]));
+export const bucketedMapEntries = <K extends Key, Value>(
+  map: BucketedMap<K, Value>,
+): [K, Value][] => sortedByKey([...map.values()].flatMap((bucket) => [...bucket]));
 
 /** Returns the map with `key` set to `value`, or without the key if `value` is undefined. */
-export function withValue<K extends Key, Value>(
+export function bucketedMapWith<K extends Key, Value>(
   { writable }: Pick<Draft<unknown>, 'writable'>,
   map: BucketedMap<K, Value>,
   key: K,

@@ -4,15 +4,15 @@
  */
 import { assert } from '@relevo/base/assert';
 import { COUNTER_MAX, validateText } from './limits.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 /**
  * How many locks of recent admin changes the metadata keeps, to detect delayed requests that
  * conflict. This is enough for two CreateTopics requests of the maximum size.
  */
-export const CLAIMS_KEPT_MAX = 10_000;
+export const ADMIN_CLAIMS_KEPT_MAX = 10_000;
 
-export interface ChangeClaim {
+export interface AdminChangeClaimRecord {
   readonly kind: 'changeClaim';
   /** The sequence number of the admin change that took this optimistic lock. */
   readonly sequence: number;
@@ -20,19 +20,25 @@ export interface ChangeClaim {
   readonly digest: number;
 }
 
-export interface ClaimsState {
+export interface AdminClaimsState {
   /** For each resource path, the optimistic lock of the last admin change that touched it. Oldest first. */
-  readonly claims: ReadonlyMap<string, ChangeClaim>;
+  readonly claims: ReadonlyMap<string, AdminChangeClaimRecord>;
   /** The sequence number of the latest admin change; 0 if there has been none. */
   readonly lastClaim: number;
 }
 
-export const CLAIM_FIELDS: FieldDefinitions<ClaimsState, ChangeClaim> = {
+export const ADMIN_CLAIM_FIELDS: MetadataFieldDefinitions<
+  AdminClaimsState,
+  AdminChangeClaimRecord
+> = {
   claims: { empty: new Map(), snapshot: ({ claims }) => [...claims.values()] },
   lastClaim: { empty: 0, snapshot: () => [] },
 };
 
-export const CLAIM_RECORDS: RecordDefinitions<ChangeClaim, Draft<ClaimsState>> = {
+export const ADMIN_CLAIM_RECORDS: MetadataRecordDefinitions<
+  AdminChangeClaimRecord,
+  Draft<AdminClaimsState>
+> = {
   changeClaim: {
     parse: ({ sequence, subject, digest }) => ({ kind: 'changeClaim', sequence, subject, digest }),
     validate: ({ sequence, subject }) =>
@@ -44,7 +50,7 @@ export const CLAIM_RECORDS: RecordDefinitions<ChangeClaim, Draft<ClaimsState>> =
       const claims = writable(state.claims);
       claims.delete(claim.subject);
       claims.set(claim.subject, claim);
-      if (claims.size > CLAIMS_KEPT_MAX) claims.delete(claims.keys().next().value ?? '');
+      if (claims.size > ADMIN_CLAIMS_KEPT_MAX) claims.delete(claims.keys().next().value ?? '');
       state.claims = claims;
       state.lastClaim = claim.sequence;
     },

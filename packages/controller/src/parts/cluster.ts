@@ -1,10 +1,10 @@
 /** The id of the cluster and its feature levels. */
 import { assert } from '@relevo/base/assert';
-import { levelOf } from '../cluster/features.ts';
+import { finalizedFeatureLevel } from '../cluster/features.ts';
 import type { FeatureLevels } from '../cluster/features.ts';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 const LEVEL_MAX = 1_000_000;
 
@@ -20,10 +20,10 @@ export interface ClusterState {
   readonly hasUndoByDefault: boolean;
 }
 
-export type ClusterRecord = ClusterIdentityRecord | FeatureLevelRecord | UndoDefaultRecord;
+export type ClusterRecord = ClusterIdentityRecord | FeatureLevelRecord | TopicUndeleteDefaultRecord;
 
 /** Sets whether deleted topics are kept by default; see `ClusterState.hasUndoByDefault`. */
-export interface UndoDefaultRecord {
+export interface TopicUndeleteDefaultRecord {
   readonly kind: 'undoDefault';
   readonly isOn: boolean;
 }
@@ -42,7 +42,7 @@ export interface FeatureLevelRecord {
   readonly level: number;
 }
 
-export const CLUSTER_FIELDS: FieldDefinitions<ClusterState, ClusterRecord> = {
+export const CLUSTER_FIELDS: MetadataFieldDefinitions<ClusterState, ClusterRecord> = {
   clusterId: {
     empty: undefined,
     snapshot: ({ clusterId }) =>
@@ -59,7 +59,7 @@ export const CLUSTER_FIELDS: FieldDefinitions<ClusterState, ClusterRecord> = {
   },
 };
 
-export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterState>> = {
+export const CLUSTER_RECORDS: MetadataRecordDefinitions<ClusterRecord, Draft<ClusterState>> = {
   clusterIdentity: {
     parse: (fields) => ({ kind: 'clusterIdentity', ...fields }),
     validate: ({ clusterId }) => validateText('the cluster id', clusterId, 1),
@@ -87,7 +87,10 @@ export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterStat
       validateText('the feature', name, 1) ??
       (level >= 1 && level <= LEVEL_MAX ? undefined : `${level} is not a valid feature level`),
     replay({ name, level }, { state, writable }) {
-      assert(level > levelOf(state.features, name), 'feature levels never fall', { name, level });
+      assert(level > finalizedFeatureLevel(state.features, name), 'feature levels never fall', {
+        name,
+        level,
+      });
       state.features = writable(state.features).set(name, level);
     },
   },

@@ -3,7 +3,7 @@ import { assert } from '@relevo/base/assert';
 import { brokerEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerEpoch, ProducerId } from '@relevo/base/ids';
 import { COUNTER_MAX } from './limits.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 export interface CountersState {
   /** The next free producer id. */
@@ -26,7 +26,7 @@ export interface ProducerIdsRecord {
   readonly next: ProducerId;
 }
 
-export const COUNTER_FIELDS: FieldDefinitions<CountersState, CounterRecord> = {
+export const COUNTER_FIELDS: MetadataFieldDefinitions<CountersState, CounterRecord> = {
   nextBrokerEpoch: {
     empty: brokerEpoch(1),
     snapshot: ({ nextBrokerEpoch: next }) => [{ kind: 'brokerEpochs', next }],
@@ -37,7 +37,7 @@ export const COUNTER_FIELDS: FieldDefinitions<CountersState, CounterRecord> = {
   },
 };
 
-export const COUNTER_RECORDS: RecordDefinitions<CounterRecord, Draft<CountersState>> = {
+export const COUNTER_RECORDS: MetadataRecordDefinitions<CounterRecord, Draft<CountersState>> = {
   brokerEpochs: {
     parse: ({ next }) => ({ kind: 'brokerEpochs', next: brokerEpoch(next) }),
     validate: validateCounter,

@@ -4,7 +4,7 @@
  * same name inherits nothing.
  */
 import { validateText } from './limits.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 /**
  * How many deleted users the metadata remembers. Brokers need an entry only for about a second, to
@@ -29,7 +29,7 @@ export interface DeletedUsersState {
 export const userEpoch = ({ deletedUsers }: DeletedUsersState, user: string): number =>
   deletedUsers.get(user) ?? 0;
 
-export const DELETED_USER_FIELDS: FieldDefinitions<DeletedUsersState, UserDeletion> = {
+export const DELETED_USER_FIELDS: MetadataFieldDefinitions<DeletedUsersState, UserDeletion> = {
   deletedUsers: {
     empty: new Map(),
     snapshot: ({ deletedUsers }) =>
@@ -37,7 +37,10 @@ export const DELETED_USER_FIELDS: FieldDefinitions<DeletedUsersState, UserDeleti
   },
 };
 
-export const DELETED_USER_RECORDS: RecordDefinitions<UserDeletion, Draft<DeletedUsersState>> = {
+export const DELETED_USER_RECORDS: MetadataRecordDefinitions<
+  UserDeletion,
+  Draft<DeletedUsersState>
+> = {
   userDeletion: {
     parse: (fields) => ({ ...fields, kind: 'userDeletion' }),
     validate: ({ user }) => validateText('the name of the user', user, 1, NAME_MAX),

@@ -1,13 +1,13 @@
 /** When the cluster last ran, and whether deletion by age is paused; see `expiry-pause.ts`. */
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
-export interface ExpiryState {
-  /** Undefined until a controller has recorded it, which needs `EXPIRY_LEVEL`. */
-  readonly lastRun: LastRun | undefined;
+export interface ExpiryPauseState {
+  /** Undefined until a controller has recorded it, which needs `EXPIRY_PAUSE_FEATURE_LEVEL`. */
+  readonly lastRun: ClusterLastRunRecord | undefined;
 }
 
 /** All times are in ms since 1970. Without a pause, all but `ranMs` are 0. */
-export interface LastRun {
+export interface ClusterLastRunRecord {
   readonly kind: 'lastRun';
   /** A time at which the cluster ran. It is renewed every few minutes. */
   readonly ranMs: number;
@@ -19,14 +19,17 @@ export interface LastRun {
   readonly resumedMs: number;
 }
 
-export const EXPIRY_FIELDS: FieldDefinitions<ExpiryState, LastRun> = {
+export const EXPIRY_FIELDS: MetadataFieldDefinitions<ExpiryPauseState, ClusterLastRunRecord> = {
   lastRun: {
     empty: undefined,
     snapshot: ({ lastRun }) => (lastRun === undefined ? [] : [lastRun]),
   },
 };
 
-export const EXPIRY_RECORDS: RecordDefinitions<LastRun, Draft<ExpiryState>> = {
+export const EXPIRY_RECORDS: MetadataRecordDefinitions<
+  ClusterLastRunRecord,
+  Draft<ExpiryPauseState>
+> = {
   lastRun: {
     parse: (fields) => ({ kind: 'lastRun', ...fields }),
     validate: ({ ranMs, heldMs, pausedMs, resumedMs }) =>

@@ -2,7 +2,7 @@
 import type { Actor } from '@relevo/base/rights';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 /** The maximum length of a group id. The coordinators have the same limit. */
 const GROUP_ID_MAX = 1024;
@@ -40,7 +40,7 @@ export interface GroupSettingRecord {
 export const validateGroupId = (id: string): string | undefined =>
   validateText('the group id', id, 1, GROUP_ID_MAX);
 
-export const GROUP_FIELDS: FieldDefinitions<GroupsState, GroupRecord> = {
+export const GROUP_FIELDS: MetadataFieldDefinitions<GroupsState, GroupRecord> = {
   deadLetterOwners: {
     empty: new Map(),
     snapshot: ({ deadLetterOwners }) =>
@@ -64,7 +64,7 @@ export const GROUP_FIELDS: FieldDefinitions<GroupsState, GroupRecord> = {
   },
 };
 
-export const GROUP_RECORDS: RecordDefinitions<GroupRecord, Draft<GroupsState>> = {
+export const GROUP_RECORDS: MetadataRecordDefinitions<GroupRecord, Draft<GroupsState>> = {
   deadLetterOwner: {
     parse: (fields) => ({ kind: 'deadLetterOwner', ...fields }),
     validate: ({ groupId }) => validateGroupId(groupId),

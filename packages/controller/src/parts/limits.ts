@@ -23,7 +23,7 @@ export function validateText(
   return /\p{Cc}/u.test(text) ? `${what} has a control character` : undefined;
 }
 
-export function validateMembers(ids: readonly BrokerId[], least: number): string | undefined {
+export function validateBrokerIdList(ids: readonly BrokerId[], least: number): string | undefined {
   if (ids.length < least || ids.length > REPLICAS_MAX) return `it has ${ids.length} replicas`;
   if (ids.some((id) => id < 0)) return 'a replica has an invalid broker id';
   return hasDuplicates(ids) ? 'a broker appears twice in a list of replicas' : undefined;

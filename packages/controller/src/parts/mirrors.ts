@@ -14,10 +14,10 @@
  */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { Fork, Timeline } from '@relevo/domain/timeline';
+import type { TimelineFork, Timeline } from '@relevo/domain/timeline';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 export interface MirrorsState {
   readonly mirrors: ReadonlyMap<string, MirrorEntry>;
@@ -27,7 +27,7 @@ export interface MirrorsState {
    */
   readonly mirroredTopics: ReadonlyMap<Uuid, MirroredTopic>;
   readonly mirrorCheckpoints: ReadonlyMap<Uuid, ReadonlyMap<number, MirrorCheckpoint>>;
-  readonly mirrorMoments: ReadonlyMap<string, MirrorMoment>;
+  readonly mirrorMoments: ReadonlyMap<string, MirrorFailoverPoint>;
 }
 
 export interface MirrorEntry {
@@ -67,14 +67,14 @@ export interface MirroredTopic {
   /** Why the last attempt to make this mirrored topic writable was cancelled. */
   readonly problem: string;
   /** The offsets that a failover would roll this topic back to; undefined if they are not known exactly. */
-  readonly moment: TopicMoment | undefined;
+  readonly moment: TopicFailoverPoint | undefined;
   /** The offsets at which this topic last diverged from its counterpart in the other cluster, as in a failover. */
   readonly cut: TruncationPoint | undefined;
   readonly removed: boolean;
 }
 
 /** A mirror's failover point: the latest consistent state of the source cluster that has been fully copied. */
-export interface MirrorMoment {
+export interface MirrorFailoverPoint {
   readonly kind: 'mirrorMoment';
   readonly mirror: string;
   /** Incremented each time the mirror stores a new failover point. */
@@ -98,7 +98,7 @@ export interface MirrorMoment {
  * offsets and high watermarks, by partition. A partition that is not listed was empty. To keep the
  * rollback possible, retention, compaction and uploads stop at these offsets.
  */
-export interface TopicMoment {
+export interface TopicFailoverPoint {
   readonly starts: readonly number[];
   readonly stables: readonly number[];
   readonly ends: readonly number[];
@@ -110,7 +110,7 @@ export interface TopicMoment {
 }
 
 /** The offsets at which two clusters' copies of a topic diverge, and to which the local copy is truncated. */
-export interface TruncationPoint extends Fork {
+export interface TruncationPoint extends TimelineFork {
   /** The wall-clock time that the failover rolls the mirrored topic back to; -1 if unknown. */
   readonly timeMs: number;
   /**
@@ -183,7 +183,7 @@ export interface MirrorCheckpoint {
   readonly isSealed: boolean;
 }
 
-export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition | MirrorMoment;
+export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition | MirrorFailoverPoint;
 
 const NO_CHECKPOINT: MirrorCheckpoint = {
   version: 0,
@@ -209,20 +209,20 @@ export const topicsOfMirror = (state: MirrorsState, name: string): MirroredTopic
   [...state.mirroredTopics.values()].filter(({ mirror }) => mirror === name);
 
 /** Whether the mirror still copies this topic's records, settings and group offsets from the source cluster. */
-export const followsSource = ({ phase }: MirroredTopic): boolean =>
+export const isTopicStillMirrored = ({ phase }: MirroredTopic): boolean =>
   phase === 'mirroring' || phase === 'promoting';
 
 /**
  * Returns the topic's mirror entry if it is mirrored and not yet promoted, so that clients may not
  * write to it.
  */
-export function readOnlyTopic(state: MirrorsState, id: Uuid): MirroredTopic | undefined {
+export function unpromotedMirrorTopic(state: MirrorsState, id: Uuid): MirroredTopic | undefined {
   const topic = state.mirroredTopics.get(id);
   return topic?.phase === 'promoted' ? undefined : topic;
 }
 
 /** Whether the mirror is about to truncate the topic's logs. Nothing may be appended until it has done so. */
-export const awaitsRewind = ({ phase }: MirroredTopic): boolean =>
+export const awaitsMirrorRewind = ({ phase }: MirroredTopic): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
 /**
@@ -230,12 +230,12 @@ export const awaitsRewind = ({ phase }: MirroredTopic): boolean =>
  * failover may still truncate or abort the later records. Infinity if there is no such limit.
  */
 export function earliestRewindOffsetOf(state: MirrorsState, id: Uuid, partition: number): number {
-  const topic = readOnlyTopic(state, id);
-  if (topic !== undefined && awaitsRewind(topic)) return 0;
+  const topic = unpromotedMirrorTopic(state, id);
+  if (topic !== undefined && awaitsMirrorRewind(topic)) return 0;
   return topic?.moment ? (topic.moment.stables[partition] ?? 0) : Infinity;
 }
 
-export const MIRROR_FIELDS: FieldDefinitions<MirrorsState, MirrorRecord> = {
+export const MIRROR_FIELDS: MetadataFieldDefinitions<MirrorsState, MirrorRecord> = {
   mirrors: {
     empty: new Map(),
     snapshot: (state) => sortedByKey(state.mirrors).map(([, one]) => one),
@@ -262,7 +262,7 @@ export const MIRROR_FIELDS: FieldDefinitions<MirrorsState, MirrorRecord> = {
   },
 };
 
-export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>> = {
+export const MIRROR_RECORDS: MetadataRecordDefinitions<MirrorRecord, Draft<MirrorsState>> = {
   mirrorEntry: {
     parse: (fields) => ({
       ...fields,
@@ -315,7 +315,7 @@ export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>
 };
 
 /** Drops the mirroring state of a permanently deleted topic, if it was the mirror itself that deleted the topic. */
-export function dropDetached(topicId: Uuid, draft: Draft<MirrorsState>): void {
+export function dropDetachedMirrorTopic(topicId: Uuid, draft: Draft<MirrorsState>): void {
   if (draft.state.mirroredTopics.get(topicId)?.mirror === '') removeEntry(topicId, draft);
 }
 

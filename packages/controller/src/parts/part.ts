@@ -6,7 +6,7 @@
 import type { WritableMap } from '../metadata/layered-map.ts';
 
 /** Defines fields of the cluster metadata: each one's initial value, and how it is written to a snapshot. */
-export type FieldDefinitions<State, Records> = {
+export type MetadataFieldDefinitions<State, Records> = {
   readonly [Field in keyof State]-?: {
     /** The field's initial value, before any metadata record has been applied. */
     readonly empty: State[Field];
@@ -19,13 +19,16 @@ export type FieldDefinitions<State, Records> = {
   };
 };
 
-export type RecordDefinitions<Records extends { readonly kind: string }, Target> = {
-  readonly [Kind in Records['kind']]: RecordDefinition<Extract<Records, { kind: Kind }>, Target>;
+export type MetadataRecordDefinitions<Records extends { readonly kind: string }, Target> = {
+  readonly [Kind in Records['kind']]: MetadataRecordDefinition<
+    Extract<Records, { kind: Kind }>,
+    Target
+  >;
 };
 
-export interface RecordDefinition<Record, Target> {
+export interface MetadataRecordDefinition<Record, Target> {
   /** Makes the record from decoded fields. Throws a RangeError if an id is invalid. */
-  readonly parse: (fields: PlainFields<Record>) => Record;
+  readonly parse: (fields: UnbrandedFields<Record>) => Record;
   /** Checks a metadata record's fields, without looking at the cluster's state. Returns the problem, if any. */
   readonly validate: (record: Record) => string | undefined;
   /** Applies the record. Asserts that it does not contradict the image. */
@@ -44,17 +47,17 @@ export interface Draft<State> {
 }
 
 /** All fields of a record, with plain numbers and strings instead of branded ids. */
-export type PlainFields<Record> = {
-  readonly [Field in Exclude<keyof Record, 'kind'>]: Plain<Record[Field]>;
+export type UnbrandedFields<Record> = {
+  readonly [Field in Exclude<keyof Record, 'kind'>]: UnbrandedValue<Record[Field]>;
 };
 
-export type Plain<Value> = Value extends number
+export type UnbrandedValue<Value> = Value extends number
   ? number
   : Value extends string
     ? string
     : Value extends Uint8Array
       ? Value
-      : { readonly [Key in keyof Value]: Plain<Value[Key]> };
+      : { readonly [Key in keyof Value]: UnbrandedValue<Value[Key]> };
 
 /** Returns a map's entries sorted by key, so that equal metadata gives identical snapshots. */
 export const sortedByKey = <Key extends string | number, Value>(

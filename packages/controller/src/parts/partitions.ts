@@ -12,8 +12,8 @@ import type { BrokerId, LeaderEpoch, PartitionEpoch, Uuid } from '@relevo/base/i
 import { assignmentOf, validateAssignment, parseAssignment } from './assignment.ts';
 import type { Assignment } from './assignment.ts';
 import type { BrokersState } from './brokers.ts';
-import { validateMembers } from './limits.ts';
-import type { Draft, RecordDefinitions } from './part.ts';
+import { validateBrokerIdList } from './limits.ts';
+import type { Draft, MetadataRecordDefinitions } from './part.ts';
 
 const PARTITIONS_MAX = 1_000_000;
 const EPOCH_MAX = 2 ** 31 - 1;
@@ -129,7 +129,7 @@ interface PartitionsDraft extends Draft<BrokersState> {
   readonly topics: { edit(id: Uuid): EditedPartitions };
 }
 
-export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDraft> = {
+export const PARTITION_RECORDS: MetadataRecordDefinitions<PartitionRecord, PartitionsDraft> = {
   partitionCreation: {
     parse: (fields) => ({
       kind: 'partitionCreation',
@@ -147,9 +147,9 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
     validate: (record) =>
       validatePartition(record.partition) ??
       validateAssignment(record) ??
-      validateMembers(record.isr, 0) ??
-      validateMembers(record.elr, 0) ??
-      validateMembers(record.offline, 0) ??
+      validateBrokerIdList(record.isr, 0) ??
+      validateBrokerIdList(record.elr, 0) ??
+      validateBrokerIdList(record.offline, 0) ??
       (record.leaderEpoch < 0 || record.partitionEpoch < 0 ? 'an epoch is negative' : undefined),
     replay(record, { state, topics }) {
       const { topicId, partition } = record;
@@ -174,7 +174,7 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
     validate: (record) =>
       validatePartition(record.first) ??
       validatePartition(record.first + record.replicas.length) ??
-      record.replicas.map((replicas) => validateMembers(replicas, 1)).find(Boolean),
+      record.replicas.map((replicas) => validateBrokerIdList(replicas, 1)).find(Boolean),
     replay({ topicId, first, replicas: assignment, placedByHand }, { state, topics }) {
       const topic = topics.edit(topicId);
       assert(first === topic.partitions.length, 'partitions are numbered without gaps', {
@@ -209,9 +209,9 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       validatePartition(record.partition) ??
       ((record.epochStep ?? 1) < 1 ? 'a leader epoch that does not grow' : undefined) ??
       (record.assignment && validateAssignment(record.assignment)) ??
-      validateMembers(record.isr ?? [], 0) ??
-      validateMembers(record.elr ?? [], 0) ??
-      validateMembers(record.offline ?? [], 0),
+      validateBrokerIdList(record.isr ?? [], 0) ??
+      validateBrokerIdList(record.elr ?? [], 0) ??
+      validateBrokerIdList(record.offline ?? [], 0),
     replay(record, { state, topics }) {
       const { partition, leader } = record;
       const topic = topics.edit(record.topicId);

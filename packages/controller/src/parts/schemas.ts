@@ -9,16 +9,16 @@
  * own ids, can make one id mean different schemas in two contexts.
  */
 import { assert, defined } from '@relevo/base/assert';
-import { contextOf } from '@relevo/domain/schema-contexts';
-import { entriesIn, valueIn, withValue } from './buckets.ts';
+import { schemaContextOfSubject } from '@relevo/domain/schema-contexts';
+import { bucketedMapEntries, bucketedMapGet, bucketedMapWith } from './buckets.ts';
 import type { BucketedMap } from './buckets.ts';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 
 export const SUBJECT_LENGTH_MAX = 1024;
 /** The pseudo subject under which the schema registry stores its global default settings. */
-export const ALL_SUBJECTS = '';
+export const GLOBAL_SETTINGS_SUBJECT = '';
 /** The fixed overhead that each schema, version and setting adds to the size of the registry. */
 const ENTRY_SIZE = 100;
 
@@ -71,12 +71,12 @@ export interface SubjectSetting {
   readonly value: string;
 }
 
-export interface SchemaIds {
+export interface SchemaIdCounterRecord {
   readonly kind: 'schemaIds';
   readonly last: number;
 }
 
-export type SchemaRecord = SchemaEntry | SchemaVersion | SubjectSetting | SchemaIds;
+export type SchemaRecord = SchemaEntry | SchemaVersion | SubjectSetting | SchemaIdCounterRecord;
 
 /** A map of maps, none of which is empty. */
 type Nested<Outer extends string | number, Inner, Value> = BucketedMap<
@@ -100,9 +100,10 @@ export interface SchemasState {
 
 const recordsIn = <Outer extends string | number, Inner extends string | number, Value>(
   map: Nested<Outer, Inner, Value>,
-): Value[] => entriesIn(map).flatMap(([, inner]) => sortedByKey(inner).map(([, record]) => record));
+): Value[] =>
+  bucketedMapEntries(map).flatMap(([, inner]) => sortedByKey(inner).map(([, record]) => record));
 
-export const SCHEMA_FIELDS: FieldDefinitions<SchemasState, SchemaRecord> = {
+export const SCHEMA_METADATA_FIELDS: MetadataFieldDefinitions<SchemasState, SchemaRecord> = {
   lastSchemaId: {
     empty: 0,
     snapshot: ({ lastSchemaId: last }) => (last === 0 ? [] : [{ kind: 'schemaIds', last }]),
@@ -115,7 +116,10 @@ export const SCHEMA_FIELDS: FieldDefinitions<SchemasState, SchemaRecord> = {
   registrySize: { empty: 0, snapshot: () => [] },
 };
 
-export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>> = {
+export const SCHEMA_METADATA_RECORDS: MetadataRecordDefinitions<
+  SchemaRecord,
+  Draft<SchemasState>
+> = {
   schemaIds: {
     parse: ({ last }) => ({ kind: 'schemaIds', last }),
     validate: () => undefined,
@@ -128,7 +132,7 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
     replay(record, draft) {
       const { state } = draft;
       const { id, context, guid, digest } = record;
-      const before = valueIn(state.schemas, id)?.get(context);
+      const before = bucketedMapGet(state.schemas, id)?.get(context);
       const isSame = before === undefined || (before.digest === digest && before.guid === guid);
       assert(isSame, 'a schema id keeps its meaning', { id });
       state.schemas = withNested(draft, state.schemas, [id, context], record);
@@ -147,8 +151,11 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
     replay(record, draft) {
       const { state } = draft;
       const { subject, version, id } = record;
-      defined(valueIn(state.schemas, id)?.get(contextOf(subject)), 'the schema of a version');
-      const before = valueIn(state.subjects, subject)?.get(version);
+      defined(
+        bucketedMapGet(state.schemas, id)?.get(schemaContextOfSubject(subject)),
+        'the schema of a version',
+      );
+      const before = bucketedMapGet(state.subjects, subject)?.get(version);
       assert((before?.id ?? id) === id, 'a version keeps its schema', { subject, version });
       const after = record.removed ? undefined : record;
       state.subjects = withNested(draft, state.subjects, [subject, version], after);
@@ -162,7 +169,7 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
     replay(record, draft) {
       const { state } = draft;
       const { subject, name } = record;
-      const before = valueIn(state.subjectSettings, subject)?.get(name);
+      const before = bucketedMapGet(state.subjectSettings, subject)?.get(name);
       const after = record.value === '' ? undefined : record;
       state.subjectSettings = withNested(draft, state.subjectSettings, [subject, name], after);
       state.registrySize += registrySizeOf(after) - registrySizeOf(before);
@@ -188,9 +195,9 @@ function withNested<Outer extends string | number, Inner, Value>(
   [outer, key]: readonly [Outer, Inner],
   value: Value | undefined,
 ): Nested<Outer, Inner, Value> {
-  const before = valueIn(map, outer);
+  const before = bucketedMapGet(map, outer);
   const inner = before === undefined ? new Map<Inner, Value>() : draft.writable(before);
   if (value === undefined) inner.delete(key);
   else inner.set(key, value);
-  return withValue(draft, map, outer, inner.size === 0 ? undefined : inner);
+  return bucketedMapWith(draft, map, outer, inner.size === 0 ? undefined : inner);
 }

@@ -1,6 +1,6 @@
 /** The part of the cluster metadata that holds users, ACLs and quotas. */
-import { listText } from '@relevo/base/list-text';
-import { ACTIONS, RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
+import { joinAsProseList } from '@relevo/base/list-text';
+import { ACL_ACTIONS, ACL_RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
@@ -8,7 +8,12 @@ import type { WritableMap } from '../metadata/layered-map.ts';
 import type { UserDeletion } from './deleted-users.ts';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
+import type {
+  Draft,
+  MetadataFieldDefinitions,
+  UnbrandedFields,
+  MetadataRecordDefinitions,
+} from './part.ts';
 
 /** The maximum length of a user, principal or resource name; the same as for group ids. */
 const NAME_MAX = 1024;
@@ -60,11 +65,11 @@ type Put<Kind, Entry> = Entry & { readonly kind: Kind; readonly removed: boolean
  * A record that adds or removes an ACL. If `mirror` is set, that mirror has copied the ACL, and may
  * remove it. Once a client adds the same ACL, it no longer belongs to the mirror.
  */
-export type AccessRule = Put<'accessRule', Acl> & { readonly mirror?: string | undefined };
+export type AclMetadataRecord = Put<'accessRule', Acl> & { readonly mirror?: string | undefined };
 
 export type SecurityRecord =
   | Put<'userCredential', Credential>
-  | AccessRule
+  | AclMetadataRecord
   | Put<'roleMember', RoleMember>
   | Put<'clientQuota', Quota>;
 
@@ -73,7 +78,7 @@ export type SecurityChange = SecurityRecord | UserDeletion;
 export interface SecurityState {
   /** The SCRAM credentials of all users, by `credentialKey`. */
   readonly credentials: ReadonlyMap<string, Put<'userCredential', Credential>>;
-  readonly acls: ReadonlyMap<string, AccessRule>;
+  readonly acls: ReadonlyMap<string, AclMetadataRecord>;
   readonly roleMembers: ReadonlyMap<string, Put<'roleMember', RoleMember>>;
   /** The client quotas, by `quotaKey`. */
   readonly quotas: ReadonlyMap<string, Put<'clientQuota', Quota>>;
@@ -90,14 +95,17 @@ export const quotaKey = ({ user, clientId, ip, name }: Omit<Quota, 'rate'>): str
 const entriesOf = (map: ReadonlyMap<string, SecurityRecord>): SecurityRecord[] =>
   sortedByKey(map).map(([, record]) => record);
 
-export const SECURITY_FIELDS: FieldDefinitions<SecurityState, SecurityRecord> = {
+export const SECURITY_METADATA_FIELDS: MetadataFieldDefinitions<SecurityState, SecurityRecord> = {
   credentials: { empty: new Map(), snapshot: ({ credentials }) => entriesOf(credentials) },
   acls: { empty: new Map(), snapshot: ({ acls }) => entriesOf(acls) },
   roleMembers: { empty: new Map(), snapshot: ({ roleMembers }) => entriesOf(roleMembers) },
   quotas: { empty: new Map(), snapshot: ({ quotas }) => entriesOf(quotas) },
 };
 
-export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityState>> = {
+export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
+  SecurityRecord,
+  Draft<SecurityState>
+> = {
   userCredential: {
     parse: (fields) => ({
       ...fields,
@@ -113,7 +121,7 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
   accessRule: {
     parse: ({ mirror, ...fields }) => ({
       ...fields,
-      ...parseRight(fields),
+      ...parseAclPermission(fields),
       ...(mirror !== undefined && { mirror }),
       kind: 'accessRule',
     }),
@@ -156,12 +164,12 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
 };
 
 export const isSecurityRecord = (record: { readonly kind: string }): record is SecurityChange =>
-  record.kind in SECURITY_RECORDS || record.kind === 'userDeletion';
+  record.kind in SECURITY_METADATA_RECORDS || record.kind === 'userDeletion';
 
 /** Parses the permission in an ACL. Throws a RangeError for an unknown action or resource type. */
-export const parseRight = ({ action, type, name }: PlainFields<Right>): Right => ({
-  action: oneOf('action', action, ACTIONS),
-  type: oneOf('type of resource', type, RESOURCE_TYPES),
+export const parseAclPermission = ({ action, type, name }: UnbrandedFields<Right>): Right => ({
+  action: oneOf('action', action, ACL_ACTIONS),
+  type: oneOf('type of resource', type, ACL_RESOURCE_TYPES),
   name,
 });
 
@@ -179,6 +187,6 @@ function oneOf<Word extends string>(what: string, given: string, words: readonly
   const word = words.find((one) => one === given);
   if (word !== undefined) return word;
   throw new RangeError(
-    `unknown ${what} ${JSON.stringify(given.slice(0, 40))}: use ${listText(words, 'or')}`,
+    `unknown ${what} ${JSON.stringify(given.slice(0, 40))}: use ${joinAsProseList(words, 'or')}`,
   );
 }

@@ -11,28 +11,28 @@ import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { TEXT_BYTES_MAX } from '@relevo/base/limits';
+import { STORED_STRING_BYTES_MAX } from '@relevo/base/limits';
 import type { Timeline } from '@relevo/domain/timeline';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../metadata/deleted-topics.ts';
 import { LayeredMap } from '../metadata/layered-map.ts';
 import { updateReplicaCounts } from '../metadata/replica-counts.ts';
 import type { ReplicaCounts } from '../metadata/replica-counts.ts';
-import { isHiddenTopic, isLiveTopic, lastNameOf } from '../metadata/topic-image.ts';
+import { isHiddenTopic, isLiveTopic, lastTopicNameOf } from '../metadata/topic-image.ts';
 import type {
   HiddenTopic,
   LiveTopic,
-  Rewind,
-  StoredHistory,
+  MirrorTopicRewind,
+  StoredTopicHistory,
   StoredTopic,
 } from '../metadata/topic-image.ts';
 import { checkTopicName } from '../topics/topic-names.ts';
-import { dropPointers } from './archive.ts';
+import { dropArchivePointers } from './archive.ts';
 import type { ArchiveState } from './archive.ts';
 import { validateText } from './limits.ts';
-import { dropDetached } from './mirrors.ts';
+import { dropDetachedMirrorTopic } from './mirrors.ts';
 import type { MirrorsState } from './mirrors.ts';
 import { sortedByKey } from './part.ts';
-import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, MetadataFieldDefinitions, MetadataRecordDefinitions } from './part.ts';
 import { partitionRecords } from './partitions.ts';
 import type { EditedPartitions, PartitionImage, PartitionRecord } from './partitions.ts';
 
@@ -52,8 +52,8 @@ export interface TopicsState {
   readonly deletedTopics: DeletedTopics;
 }
 
-export type TopicRecord =
-  | TopicHidingRecord
+export type TopicMetadataRecord =
+  | TopicSoftDeletionRecord
   | TopicRestorationRecord
   | TopicTimelineRecord
   | TopicRewindRecord
@@ -75,7 +75,7 @@ export interface TopicCreationRecord {
 /**
  * Deletes a topic for clients and frees its name, but keeps its data so that it can be restored.
  */
-export interface TopicHidingRecord {
+export interface TopicSoftDeletionRecord {
   readonly kind: 'topicHiding';
   readonly topicId: Uuid;
   readonly deletedMs: number;
@@ -97,7 +97,7 @@ interface TopicTimelineRecord {
   readonly isFromRestore?: boolean | undefined;
 }
 
-interface TopicRewindRecord extends Rewind {
+interface TopicRewindRecord extends MirrorTopicRewind {
   readonly kind: 'topicRewind';
   readonly topicId: Uuid;
 }
@@ -122,7 +122,10 @@ export interface TopicSettingRecord {
   readonly value: string | undefined;
 }
 
-export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | PartitionRecord> = {
+export const TOPIC_METADATA_FIELDS: MetadataFieldDefinitions<
+  TopicsState,
+  TopicMetadataRecord | PartitionRecord
+> = {
   // Snapshots list deleted but restorable topics before live topics. While a snapshot is loaded,
   // each deleted topic is briefly live under its old name. That would fail if a newer topic of the
   // same name had been loaded first.
@@ -148,8 +151,8 @@ export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | Partition
   },
 };
 
-export const TOPIC_RECORDS: RecordDefinitions<
-  TopicRecord,
+export const TOPIC_METADATA_RECORDS: MetadataRecordDefinitions<
+  TopicMetadataRecord,
   Draft<ArchiveState & MirrorsState> & { readonly topics: TopicsDraft }
 > = {
   topicCreation: {
@@ -203,8 +206,8 @@ export const TOPIC_RECORDS: RecordDefinitions<
     validate: () => undefined,
     replay({ topicId }, draft) {
       draft.topics.remove(topicId);
-      dropPointers(topicId, draft);
-      dropDetached(topicId, draft);
+      dropArchivePointers(topicId, draft);
+      dropDetachedMirrorTopic(topicId, draft);
     },
   },
 
@@ -221,7 +224,7 @@ export const TOPIC_RECORDS: RecordDefinitions<
     parse: (fields) => ({ kind: 'topicSetting', ...fields, topicId: uuid(fields.topicId) }),
     validate: (record) =>
       validateText('the setting', record.name, 1) ??
-      validateText('its value', record.value ?? '', 0, TEXT_BYTES_MAX),
+      validateText('its value', record.value ?? '', 0, STORED_STRING_BYTES_MAX),
     replay(record, { topics }) {
       const topic = topics.edit(record.topicId);
       const config = new Map(topic.config);
@@ -261,7 +264,7 @@ export interface PartitionDelta {
   readonly after: PartitionImage;
 }
 
-const NO_HISTORY: StoredHistory = { origin: 'creation', restores: [], rewinds: [] };
+const NO_HISTORY: StoredTopicHistory = { origin: 'creation', restores: [], rewinds: [] };
 
 interface TopicDraft extends EditedPartitions {
   readonly id: Uuid;
@@ -272,7 +275,7 @@ interface TopicDraft extends EditedPartitions {
   readonly storageName: string;
   /** The wall time of the topic's deletion; undefined while it is live. */
   deletedMs?: number | undefined;
-  history: StoredHistory;
+  history: StoredTopicHistory;
   readonly internal: boolean;
   /** The topic before the records were applied; undefined if it is new. */
   readonly before: StoredTopic | undefined;
@@ -306,7 +309,7 @@ export class TopicsDraft {
     const { storageName, internal, config, history } = before;
     const draft: Required<TopicDraft> = {
       id,
-      name: lastNameOf(before),
+      name: lastTopicNameOf(before),
       storageName,
       internal,
       before,
@@ -344,7 +347,7 @@ export class TopicsDraft {
     });
   }
 
-  hide({ topicId, deletedMs }: TopicHidingRecord): void {
+  hide({ topicId, deletedMs }: TopicSoftDeletionRecord): void {
     const topic = this.edit(topicId);
     assert(topic.deletedMs === undefined, 'only a live topic is hidden', { topicId });
     this.#names.set(topic.name, false);
@@ -411,8 +414,8 @@ export class TopicsDraft {
     const deletedTopics = this.#base.deletedTopics.with(this.#deleted);
     const replicaCounts = updateReplicaCounts(this.#base.replicaCounts, partitions, purgedTopics);
     const state = { ...reindexed(this.#base, replaced, edited), deletedTopics, replicaCounts };
-    const createdTopics = missingIn(this.#base, edited);
-    const removedTopics = missingIn(state, replaced);
+    const createdTopics = liveTopicsMissingIn(this.#base, edited);
+    const removedTopics = liveTopicsMissingIn(state, replaced);
     return {
       state,
       changes: { createdTopics, removedTopics, purgedTopics, reconfiguredTopics, partitions },
@@ -432,7 +435,10 @@ function topicOf(draft: TopicDraft): StoredTopic {
  * Returns those of `topics` that are live (not deleted), but are not live under the same name in
  * the state `other`.
  */
-export const missingIn = (other: TopicsState, topics: Iterable<StoredTopic>): LiveTopic[] =>
+export const liveTopicsMissingIn = (
+  other: TopicsState,
+  topics: Iterable<StoredTopic>,
+): LiveTopic[] =>
   [...topics]
     .filter(isLiveTopic)
     .filter((topic) => other.topicsById.get(topic.id)?.name !== topic.name);
@@ -487,10 +493,10 @@ function updated<Topic extends StoredTopic, Key extends keyof Topic>(
   return copy;
 }
 
-function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
+function topicRecords(topic: StoredTopic): (TopicMetadataRecord | PartitionRecord)[] {
   const { id: topicId, internal, config, partitions, storageName, deletion } = topic;
-  const name = lastNameOf(topic);
-  const records: (TopicRecord | PartitionRecord)[] = [
+  const name = lastTopicNameOf(topic);
+  const records: (TopicMetadataRecord | PartitionRecord)[] = [
     {
       kind: 'topicCreation',
       topicId,
@@ -498,7 +504,7 @@ function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
       internal,
       ...(storageName !== name && { storageName }),
     },
-    ...sortedByKey(config).map(([setting, value]): TopicRecord => ({
+    ...sortedByKey(config).map(([setting, value]): TopicMetadataRecord => ({
       kind: 'topicSetting',
       topicId,
       name: setting,

@@ -1,9 +1,13 @@
 /** Read-only lookups in the schema registry of an image. */
 import { defined } from '@relevo/base/assert';
-import { GLOBAL_CONTEXT, contextOf, qualifyReferences } from '@relevo/domain/schema-contexts';
-import { entriesIn, valueIn } from '../parts/buckets.ts';
+import {
+  GLOBAL_SCHEMA_CONTEXT,
+  schemaContextOfSubject,
+  qualifySchemaReferences,
+} from '@relevo/domain/schema-contexts';
+import { bucketedMapEntries, bucketedMapGet } from '../parts/buckets.ts';
 import { sortedByKey } from '../parts/part.ts';
-import { ALL_SUBJECTS } from '../parts/schemas.ts';
+import { GLOBAL_SETTINGS_SUBJECT } from '../parts/schemas.ts';
 import type {
   SchemaEntry,
   SchemaReference,
@@ -12,7 +16,7 @@ import type {
 } from '../parts/schemas.ts';
 import { RegistryError } from './registry-error.ts';
 
-export const LATEST_VERSION = -1;
+export const LATEST_SCHEMA_VERSION = -1;
 
 /** The allowed values of each setting of a subject. The first value is the default. */
 export const SUBJECT_SETTINGS = {
@@ -37,67 +41,70 @@ export interface SubjectSettings extends Readonly<Record<SubjectSettingName, str
   readonly context: string;
 }
 
-export function settingsOf({ subjectSettings }: SchemasState, subject: string): SubjectSettings {
-  const own = valueIn(subjectSettings, subject);
-  const inherited = [contextOf(subject), GLOBAL_CONTEXT];
+export function subjectSettingsOf(
+  { subjectSettings }: SchemasState,
+  subject: string,
+): SubjectSettings {
+  const own = bucketedMapGet(subjectSettings, subject);
+  const inherited = [schemaContextOfSubject(subject), GLOBAL_SCHEMA_CONTEXT];
   const first = (scopes: readonly string[], name: string): string | undefined =>
-    scopes.map((scope) => valueIn(subjectSettings, scope)?.get(name)?.value).find(Boolean);
+    scopes.map((scope) => bucketedMapGet(subjectSettings, scope)?.get(name)?.value).find(Boolean);
   const valueOf = (name: SubjectSettingName): string =>
     first([subject, ...inherited], name) ?? SUBJECT_SETTINGS[name][0];
-  const isOverridden = [...inherited, ALL_SUBJECTS].some(
+  const isOverridden = [...inherited, GLOBAL_SETTINGS_SUBJECT].some(
     (scope) => first([scope], 'mode') === 'READONLY_OVERRIDE',
   );
   return {
     compatibility: valueOf('compatibility'),
     mode: isOverridden ? 'READONLY_OVERRIDE' : valueOf('mode'),
     normalize: valueOf('normalize'),
-    own: [...(own?.keys() ?? [])].filter((name) => name !== COPIED_BY_SETTING).sort(),
-    context: contextOf(subject),
+    own: [...(own?.keys() ?? [])].filter((name) => name !== SUBJECT_MIRROR_SETTING).sort(),
+    context: schemaContextOfSubject(subject),
   };
 }
 
 /** The name of an internal setting of a schema subject. It records which mirror has copied the subject. */
-export const COPIED_BY_SETTING = 'mirror';
+export const SUBJECT_MIRROR_SETTING = 'mirror';
 
-export const mirrorOf = ({ subjectSettings }: SchemasState, subject: string): string =>
-  valueIn(subjectSettings, subject)?.get(COPIED_BY_SETTING)?.value ?? '';
+export const mirrorOfSubject = ({ subjectSettings }: SchemasState, subject: string): string =>
+  bucketedMapGet(subjectSettings, subject)?.get(SUBJECT_MIRROR_SETTING)?.value ?? '';
 
 export const subjectNames = ({ subjects }: SchemasState): string[] =>
-  entriesIn(subjects).map(([name]) => name);
+  bucketedMapEntries(subjects).map(([name]) => name);
 
 export const hasSubject = ({ subjects }: SchemasState, subject: string): boolean =>
-  valueIn(subjects, subject) !== undefined;
+  bucketedMapGet(subjects, subject) !== undefined;
 
 /** The versions of a subject, in ascending order. */
-export const versionsOf = (
+export const subjectVersionsOf = (
   state: SchemasState,
   subject: string,
   withDeleted = false,
 ): SchemaVersion[] =>
-  sortedByKey(valueIn(state.subjects, subject) ?? [])
+  sortedByKey(bucketedMapGet(state.subjects, subject) ?? [])
     .map(([, version]) => version)
     .filter(({ deleted }) => withDeleted || !deleted);
 
-/** Like `versionsOf`, but throws if there are none. */
-export function existingVersions(
+/** Like `subjectVersionsOf`, but throws if there are none. */
+export function requireSubjectVersions(
   state: SchemasState,
   subject: string,
   withDeleted = false,
 ): SchemaVersion[] {
-  const versions = versionsOf(state, subject, withDeleted);
+  const versions = subjectVersionsOf(state, subject, withDeleted);
   if (versions.length > 0) return versions;
   throw new RegistryError('noSubject', `Subject '${subject}' not found.`);
 }
 
-export function existingVersion(
+export function requireSubjectVersion(
   state: SchemasState,
   { subject, version }: Omit<SchemaReference, 'name'>,
   withDeleted = false,
 ): SchemaVersion {
-  const named = valueIn(state.subjects, subject)?.get(version);
+  const named = bucketedMapGet(state.subjects, subject)?.get(version);
   if (named !== undefined && (withDeleted || !named.deleted)) return named;
-  const latest = existingVersions(state, subject, withDeleted).at(-1);
-  if (version === LATEST_VERSION && latest !== undefined) return latest;
+  const latest = requireSubjectVersions(state, subject, withDeleted).at(-1);
+  if (version === LATEST_SCHEMA_VERSION && latest !== undefined) return latest;
   throw new RegistryError('noVersion', `Version ${version} not found.`);
 }
 
@@ -105,23 +112,28 @@ export const schemaOf = (
   state: SchemasState,
   { id, subject }: Pick<SchemaVersion, 'id' | 'subject'>,
 ): SchemaEntry =>
-  defined(valueIn(state.schemas, id)?.get(contextOf(subject)), 'the schema of a version');
+  defined(
+    bucketedMapGet(state.schemas, id)?.get(schemaContextOfSubject(subject)),
+    'the schema of a version',
+  );
 
 /**
  * Returns the registry entries whose id, GUID or digest is `name`, including permanently deleted
  * ones, which have no text. Without a `context`, it searches all of them. Several results in one
  * context mean that one schema has several ids.
  */
-export function schemasNamed(
+export function schemasByIdOrDigest(
   state: SchemasState,
   name: number | string,
   context?: string,
 ): SchemaEntry[] {
   const ids =
-    typeof name === 'number' ? [name] : [...(valueIn(state.schemasByGuid, name)?.keys() ?? [])];
+    typeof name === 'number'
+      ? [name]
+      : [...(bucketedMapGet(state.schemasByGuid, name)?.keys() ?? [])];
   return ids
     .sort((a, b) => a - b)
-    .flatMap((id) => sortedByKey(valueIn(state.schemas, id) ?? []).map(([, one]) => one))
+    .flatMap((id) => sortedByKey(bucketedMapGet(state.schemas, id) ?? []).map(([, one]) => one))
     .filter((one) => [one.id, one.guid, one.digest].includes(name))
     .filter((one) => context === undefined || one.context === context);
 }
@@ -132,25 +144,27 @@ export const versionsUsingSchema = (
   name: number | string,
   context?: string,
 ): SchemaVersion[] =>
-  schemasNamed(state, name, context).flatMap((schema) =>
-    sortedByKey(valueIn(state.schemaUses, schema.id) ?? [])
+  schemasByIdOrDigest(state, name, context).flatMap((schema) =>
+    sortedByKey(bucketedMapGet(state.schemaUses, schema.id) ?? [])
       .map(([, version]) => version)
-      .filter(({ subject }) => contextOf(subject) === schema.context),
+      .filter(({ subject }) => schemaContextOfSubject(subject) === schema.context),
   );
 
 /**
  * Returns the schema versions, including soft-deleted ones, that reference any of the given
  * `versions` of `subject`.
  */
-export function referrersOf(
+export function schemaReferrersOf(
   state: SchemasState,
   subject: string,
   versions: ReadonlySet<number>,
 ): SchemaVersion[] {
   const isWanted = (to: SchemaReference): boolean =>
     to.subject === subject && versions.has(to.version);
-  return entriesIn(state.schemas)
+  return bucketedMapEntries(state.schemas)
     .flatMap(([, byContext]) => sortedByKey(byContext))
-    .filter(([context, { references }]) => qualifyReferences(context, references).some(isWanted))
+    .filter(([context, { references }]) =>
+      qualifySchemaReferences(context, references).some(isWanted),
+    )
     .flatMap(([context, { id }]) => versionsUsingSchema(state, id, context));
 }

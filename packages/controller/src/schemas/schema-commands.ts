@@ -7,16 +7,21 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import {
-  GLOBAL_CONTEXT,
-  contextOf,
-  qualifyReferences,
+  GLOBAL_SCHEMA_CONTEXT,
+  schemaContextOfSubject,
+  qualifySchemaReferences,
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
-import { CONTEXTS_LEVEL, METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../cluster/features.ts';
+import {
+  SCHEMA_CONTEXTS_FEATURE_LEVEL,
+  METADATA_VERSION,
+  SCHEMAS_LEVEL,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
-import { valueIn } from '../parts/buckets.ts';
-import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
-import { ALL_SUBJECTS, registrySizeOf } from '../parts/schemas.ts';
+import { bucketedMapGet } from '../parts/buckets.ts';
+import { isTopicStillMirrored, topicsOfMirror } from '../parts/mirrors.ts';
+import { GLOBAL_SETTINGS_SUBJECT, registrySizeOf } from '../parts/schemas.ts';
 import type {
   SchemaEntry,
   SchemaRecord,
@@ -25,19 +30,19 @@ import type {
   SchemasState,
   StoredSchema,
 } from '../parts/schemas.ts';
-import { validateRecord } from '../records.ts';
+import { validateMetadataRecord } from '../records.ts';
 import type { LiveTopic } from '../metadata/topic-image.ts';
 import { topicOfSubject } from './contexts.ts';
 import {
-  existingVersion,
-  mirrorOf,
-  referrersOf,
+  requireSubjectVersion,
+  mirrorOfSubject,
+  schemaReferrersOf,
   schemaOf,
-  schemasNamed,
-  settingsOf,
+  schemasByIdOrDigest,
+  subjectSettingsOf,
   subjectNames,
   versionsUsingSchema,
-  versionsOf,
+  subjectVersionsOf,
 } from './lookups.ts';
 import { RegistryError } from './registry-error.ts';
 
@@ -53,7 +58,7 @@ const SUBJECT_VERSIONS_MAX = 20_000;
  */
 const REGISTRY_SIZE_MAX = 64 * 2 ** 20;
 
-export interface VersionAddition {
+export interface SchemaVersionAddition {
   /** The schema to register. If its id is 0 or its GUID is empty, the controller chooses one. */
   readonly schema: StoredSchema | undefined;
   /** The number of the new version; 0 means the subject's next one. */
@@ -76,7 +81,7 @@ export interface SubjectSettingsChange {
  * A schema version, subject settings, or both, that a mirror copies from its source registry. The
  * copy is applied even if the subject is in a read-only mode.
  */
-export interface SubjectCopy {
+export interface MirroredSubjectCopy {
   readonly schema: StoredSchema | undefined;
   readonly version: number;
   readonly deleted: boolean;
@@ -88,10 +93,10 @@ export interface SubjectCopy {
 export interface SchemaChange {
   readonly subject: string;
   readonly change:
-    | { readonly case: 'addition'; readonly value: VersionAddition }
+    | { readonly case: 'addition'; readonly value: SchemaVersionAddition }
     | { readonly case: 'deletion'; readonly value: VersionDeletion }
     | { readonly case: 'settings'; readonly value: SubjectSettingsChange }
-    | { readonly case: 'copy'; readonly value: SubjectCopy }
+    | { readonly case: 'copy'; readonly value: MirroredSubjectCopy }
     | { readonly case: undefined };
 }
 
@@ -111,20 +116,20 @@ interface Plan {
 const DONE: SchemaChangeAnswer = { isStale: false, version: 0, id: 0, guid: '' };
 const STALE: Plan = { records: [], response: { ...DONE, isStale: true } };
 
-export function basisOf(
+export function schemaChangeBasisOf(
   state: SchemasState,
   subject: string,
   references: readonly SchemaReference[] = [],
 ): string {
   const versions = [
-    ...versionsOf(state, subject),
-    ...qualifyReferences(contextOf(subject), references).map((to) =>
-      valueIn(state.subjects, to.subject)?.get(to.version),
+    ...subjectVersionsOf(state, subject),
+    ...qualifySchemaReferences(schemaContextOfSubject(subject), references).map((to) =>
+      bucketedMapGet(state.subjects, to.subject)?.get(to.version),
     ),
   ];
   // The broker and the controller must build identical JSON here, even if they run different
   // versions. So list the settings explicitly, which leaves out any that a later version adds.
-  const { compatibility, mode, normalize, own } = settingsOf(state, subject);
+  const { compatibility, mode, normalize, own } = subjectSettingsOf(state, subject);
   return JSON.stringify([
     { compatibility, mode, normalize, own },
     versions.map((one) => one && [one.version, one.id, +one.deleted]),
@@ -151,7 +156,8 @@ export function decideAlterSchemas(
  */
 export function planSchemaChange(image: ClusterImage, { subject, change }: SchemaChange): Plan {
   checkLevel(image, 'schemas', SCHEMAS_LEVEL);
-  if (contextOf(subject) !== '') checkLevel(image, 'contexts', CONTEXTS_LEVEL);
+  if (schemaContextOfSubject(subject) !== '')
+    checkLevel(image, 'contexts', SCHEMA_CONTEXTS_FEATURE_LEVEL);
   if (change.case === undefined) throw new ApiError('INVALID_REQUEST', 'the change is empty');
   if (change.case === 'deletion') return planDeletion(image, subject, change.value);
   const plan =
@@ -162,16 +168,17 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
         : planSettings(image, subject, change.value);
   let growth = 0;
   for (const record of plan.records) {
-    const invalid = validateRecord(record);
+    const invalid = validateMetadataRecord(record);
     if (invalid !== undefined)
       throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
     if (record.kind === 'schemaIds') continue;
     if (record.kind === 'schemaEntry' && record.unchecked !== '')
-      checkLevel(image, `unchecked schemas (${record.unchecked})`, CONTEXTS_LEVEL);
+      checkLevel(image, `unchecked schemas (${record.unchecked})`, SCHEMA_CONTEXTS_FEATURE_LEVEL);
     // Changing a subject's existing settings is exempt from the registry's size limit. Otherwise a
     // full registry in READONLY mode could never be made writable again.
     const isKnown =
-      subject === ALL_SUBJECTS || valueIn(image.subjectSettings, subject) !== undefined;
+      subject === GLOBAL_SETTINGS_SUBJECT ||
+      bucketedMapGet(image.subjectSettings, subject) !== undefined;
     if (record.kind !== 'subjectSetting' || !isKnown) growth += registrySizeOf(record);
   }
   if (growth === 0 || image.registrySize + growth <= REGISTRY_SIZE_MAX) return plan;
@@ -181,7 +188,7 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
 }
 
 function checkLevel({ features }: ClusterImage, what: string, level: number): void {
-  if (levelOf(features, METADATA_VERSION) >= level) return;
+  if (finalizedFeatureLevel(features, METADATA_VERSION) >= level) return;
   const message = `${what} need ${METADATA_VERSION} ${level}: upgrade all nodes first`;
   throw new ApiError('UNSUPPORTED_VERSION', message);
 }
@@ -190,7 +197,7 @@ function checkLevel({ features }: ClusterImage, what: string, level: number): vo
  * Throws unless the subject's mode allows registering a schema: IMPORT requires an explicit `id`,
  * READWRITE forbids it, and read-only modes allow nothing. 0 means that the client gave no id.
  */
-export function checkMode(state: SchemasState, subject: string, id: number): void {
+export function checkSubjectMode(state: SchemasState, subject: string, id: number): void {
   const isImport = writableMode(state, subject) === 'IMPORT';
   if (id > 0 && !isImport)
     throw notPermitted(
@@ -203,7 +210,7 @@ export function checkMode(state: SchemasState, subject: string, id: number): voi
 }
 
 function writableMode(state: SchemasState, subject: string): string {
-  const { mode } = settingsOf(state, subject);
+  const { mode } = subjectSettingsOf(state, subject);
   if (!mode.startsWith('READONLY')) return mode;
   throw notPermitted(`Subject ${subject} is in read-only mode: set the mode READWRITE first`);
 }
@@ -215,24 +222,26 @@ function writableMode(state: SchemasState, subject: string): string {
 export function isLocalSubject(image: ClusterImage, subject: string): boolean {
   const topic = topicOf(image, subject);
   const entry = topic && image.mirroredTopics.get(topic.id);
-  return topic !== undefined && !(entry && (followsSource(entry) || entry.phase === 'rejoining'));
+  return (
+    topic !== undefined && !(entry && (isTopicStillMirrored(entry) || entry.phase === 'rejoining'))
+  );
 }
 
 const topicOf = (image: ClusterImage, subject: string): LiveTopic | undefined =>
   image.topicsByName.get(topicOfSubject(image, subject) ?? '');
 
-function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan {
+function planCopy(state: ClusterImage, subject: string, copy: MirroredSubjectCopy): Plan {
   const { schema, version, deleted, settings, lastId } = copy;
   const records: SchemaRecord[] = [];
   for (const [name, value] of settings)
     records.push({ kind: 'subjectSetting', subject, name, value });
   if (lastId > state.lastSchemaId) records.push({ kind: 'schemaIds', last: lastId });
   if (schema === undefined) return { records, response: DONE };
-  for (const reference of qualifyReferences(schema.context, schema.references))
-    existingVersion(state, reference, true);
+  for (const reference of qualifySchemaReferences(schema.context, schema.references))
+    requireSubjectVersion(state, reference, true);
   const { id } = schema;
   const entry = entryFor(state, schema);
-  const known = valueIn(state.subjects, subject)?.get(version);
+  const known = bucketedMapGet(state.subjects, subject)?.get(version);
   if (known !== undefined && known.id !== id) records.push(...strand(state, known, id));
   if (!isStored(state, entry)) records.push(entry);
   if (known?.id !== id || known.deleted !== deleted)
@@ -249,10 +258,16 @@ function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaReco
   const { subject, version } = own;
   const topic = topicOf(image, subject);
   const cut = topic && image.mirroredTopics.get(topic.id)?.cut;
-  if (topic && cut?.timeline && referrersOf(image, subject, new Set([version])).length === 0) {
+  if (
+    topic &&
+    cut?.timeline &&
+    schemaReferrersOf(image, subject, new Set([version])).length === 0
+  ) {
     const saved =
-      contextOf(subject) + cut.savedTopic + unqualifiedSubject(subject).slice(topic.name.length);
-    if (!valueIn(image.subjects, saved)?.has(version))
+      schemaContextOfSubject(subject) +
+      cut.savedTopic +
+      unqualifiedSubject(subject).slice(topic.name.length);
+    if (!bucketedMapGet(image.subjects, saved)?.has(version))
       return [
         { ...own, subject: saved },
         { ...own, deleted: true, removed: true },
@@ -266,23 +281,23 @@ function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaReco
 function planAddition(
   state: ClusterImage,
   subject: string,
-  { schema, version: wanted, basis }: VersionAddition,
+  { schema, version: wanted, basis }: SchemaVersionAddition,
 ): Plan {
   if (schema === undefined) throw new ApiError('INVALID_REQUEST', 'the schema is missing');
   const entry = entryFor(state, schema);
   const { id, guid } = entry;
-  const versions = versionsOf(state, subject, true);
+  const versions = subjectVersionsOf(state, subject, true);
   const same = versions.findLast(
     (one) => one.id === id && !one.deleted && [0, one.version].includes(wanted),
   );
   if (same !== undefined)
     return { records: [], response: { ...DONE, id, guid, version: same.version } };
-  if (basis !== basisOf(state, subject, schema.references)) return STALE;
-  checkMode(state, subject, schema.id);
+  if (basis !== schemaChangeBasisOf(state, subject, schema.references)) return STALE;
+  checkSubjectMode(state, subject, schema.id);
   // A mirrored subject accepts no local versions: the source would give the same version number to
   // another schema.
-  const mirror = mirrorOf(state, subject);
-  if (topicsOfMirror(state, mirror).some(followsSource) && !isLocalSubject(state, subject))
+  const mirror = mirrorOfSubject(state, subject);
+  if (topicsOfMirror(state, mirror).some(isTopicStillMirrored) && !isLocalSubject(state, subject))
     throw notPermitted(
       `Subject ${subject} is copied by mirror "${mirror}": register the schema at the source, or promote the mirror first`,
     );
@@ -314,17 +329,17 @@ function planAddition(
 }
 
 const isStored = (state: SchemasState, { id, context }: SchemaEntry): boolean =>
-  Boolean(schemasNamed(state, id, context)[0]?.text);
+  Boolean(schemasByIdOrDigest(state, id, context)[0]?.text);
 
 /**
  * The record for a schema, with its id and GUID. Equal schemas of one context share an id.
  */
 function entryFor(state: SchemasState, schema: StoredSchema): SchemaEntry {
-  const [known] = schemasNamed(state, schema.id || schema.digest, schema.context);
+  const [known] = schemasByIdOrDigest(state, schema.id || schema.digest, schema.context);
   const id = known?.id ?? (schema.id || freeId(state));
   const guid = schema.guid || (known?.guid ?? schema.digest);
   const clash = [id, guid, schema.digest]
-    .flatMap((name) => schemasNamed(state, name, schema.context))
+    .flatMap((name) => schemasByIdOrDigest(state, name, schema.context))
     .find((other) => other.digest !== schema.digest || (other.id === id && other.guid !== guid));
   if (clash === undefined) return { ...schema, kind: 'schemaEntry', id, guid };
   throw notPermitted(
@@ -336,7 +351,7 @@ function entryFor(state: SchemasState, schema: StoredSchema): SchemaEntry {
 /** Returns the next schema id. If an import has taken the maximum id, searches downwards for an unused one. */
 function freeId({ lastSchemaId, schemas }: SchemasState): number {
   let id = Math.min(lastSchemaId + 1, SCHEMA_ID_MAX);
-  while (valueIn(schemas, id) !== undefined) id--;
+  while (bucketedMapGet(schemas, id) !== undefined) id--;
   return id;
 }
 
@@ -346,16 +361,16 @@ function planDeletion(
   { versions, permanent, basis }: VersionDeletion,
 ): Plan {
   const numbers = new Set(versions);
-  const all = versionsOf(state, subject, true);
+  const all = subjectVersionsOf(state, subject, true);
   const doomed = new Set(
     all.filter((one) => numbers.has(one.version) && one.deleted === permanent).reverse(),
   );
   if (doomed.size === 0) return { records: [], response: DONE };
-  if (basis !== basisOf(state, subject)) return STALE;
+  if (basis !== schemaChangeBasisOf(state, subject)) return STALE;
   writableMode(state, subject);
   // Look for a schema that references a version being deleted. Soft-deleted schemas can still be
   // read, so their references block a permanent deletion too.
-  const referrer = referrersOf(state, subject, numbers).find(
+  const referrer = schemaReferrersOf(state, subject, numbers).find(
     (one) => !doomed.has(one) && (permanent || !one.deleted),
   );
   if (referrer !== undefined) {
@@ -372,7 +387,11 @@ function planDeletion(
   }));
   if (!permanent) return { records, response: DONE };
   for (const id of new Set([...doomed].map((one) => one.id))) {
-    if (versionsUsingSchema(state, id, contextOf(subject)).every((one) => doomed.has(one)))
+    if (
+      versionsUsingSchema(state, id, schemaContextOfSubject(subject)).every((one) =>
+        doomed.has(one),
+      )
+    )
       records.push({
         ...schemaOf(state, { id, subject }),
         text: '',
@@ -383,7 +402,7 @@ function planDeletion(
       });
   }
   if (doomed.size === all.length)
-    for (const name of settingsOf(state, subject).own)
+    for (const name of subjectSettingsOf(state, subject).own)
       records.push({ kind: 'subjectSetting', subject, name, value: '' });
   return { records, response: DONE };
 }
@@ -394,12 +413,18 @@ function planSettings(
   { values, force }: SubjectSettingsChange,
 ): Plan {
   if (!values.has('mode')) writableMode(state, subject);
-  if (values.get('mode') === 'IMPORT' && !force && settingsOf(state, subject).mode !== 'IMPORT') {
+  if (
+    values.get('mode') === 'IMPORT' &&
+    !force &&
+    subjectSettingsOf(state, subject).mode !== 'IMPORT'
+  ) {
     const scope =
       unqualifiedSubject(subject) === ''
-        ? subjectNames(state).filter((name) => [contextOf(name), GLOBAL_CONTEXT].includes(subject))
+        ? subjectNames(state).filter((name) =>
+            [schemaContextOfSubject(name), GLOBAL_SCHEMA_CONTEXT].includes(subject),
+          )
         : [subject];
-    if (scope.some((name) => versionsOf(state, name).length > 0))
+    if (scope.some((name) => subjectVersionsOf(state, name).length > 0))
       throw notPermitted(
         'Cannot import since found existing subjects: use force to import beside them',
       );

@@ -1,24 +1,33 @@
 /** Changes the settings of one node, or of all. */
 import { ApiError } from '@relevo/base/errors';
-import type { AlterBrokerSettings, ClusterDefaults, Decision, EmptyAnswer } from '../commands.ts';
+import type {
+  AlterBrokerSettings,
+  ClusterDefaults,
+  ControllerDecision,
+  EmptyAnswer,
+} from '../commands.ts';
 import { electionRulesOf } from '../leaders/elections.ts';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '../cluster/features.ts';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import { ALL_BROKERS } from '../parts/broker-settings.ts';
 import type { BrokerSettingRecord } from '../parts/broker-settings.ts';
 import { checkRackSettings } from '../topics/racks.ts';
 import type { MetadataRecord } from '../records.ts';
-import { replay } from '../replay.ts';
-import { checkedSettings, electionsAfterConfigChange } from '../topics/topic-commands.ts';
+import { replayMetadataRecords } from '../replay.ts';
+import { validatedTopicSettings, electionsAfterConfigChange } from '../topics/topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
 
 /** Throws UNSUPPORTED_VERSION while some nodes cannot read broker settings in the metadata. */
-export function checkBrokerSettingsLevel({ features }: ClusterImage): void {
-  const level = levelOf(features, METADATA_VERSION);
-  if (level >= MOVES_LEVEL) return;
+export function checkBrokerSettingsSupported({ features }: ClusterImage): void {
+  const level = finalizedFeatureLevel(features, METADATA_VERSION);
+  if (level >= REPLICA_MOVES_FEATURE_LEVEL) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
-    `changing the settings of running brokers needs ${METADATA_VERSION} ${MOVES_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
+    `changing the settings of running brokers needs ${METADATA_VERSION} ${REPLICA_MOVES_FEATURE_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
   );
 }
 
@@ -26,9 +35,9 @@ export function decideAlterBrokerSettings(
   image: ClusterImage,
   command: AlterBrokerSettings,
   defaults: ClusterDefaults,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   const { brokerId, set, unset } = command;
-  checkBrokerSettingsLevel(image);
+  checkBrokerSettingsSupported(image);
   const present = image.brokerSettings.get(brokerId);
   // Allow removing the settings of a node that no longer exists, such as a former controller.
   if (set.size > 0 || present === undefined) checkKnown(image, command);
@@ -41,11 +50,11 @@ export function decideAlterBrokerSettings(
       name,
       value,
     }));
-  const after = replay(image, records, image).image;
+  const after = replayMetadataRecords(image, records, image).image;
   command.check(image, after);
   const next = defaults.at?.(after) ?? defaults;
   if ([...wanted.keys()].some((name) => name.endsWith('.racks'))) {
-    checkedSettings(image, new Map([...set].filter(([name]) => name.endsWith('.racks'))));
+    validatedTopicSettings(image, new Map([...set].filter(([name]) => name.endsWith('.racks'))));
     checkRackDefaults(image, defaults, next);
   }
   if (command.validateOnly) return { records: [], atomic: true, response: {} };

@@ -4,14 +4,14 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { actorKey } from '@relevo/base/rights';
-import type { AlterGroupConfig, Decision, EmptyAnswer } from '../commands.ts';
+import type { AlterGroupConfig, ControllerDecision, EmptyAnswer } from '../commands.ts';
 import {
   JOBS_LEVEL,
   JOB_NAMES_LEVEL,
   METADATA_VERSION,
-  OWNERS_LEVEL,
+  USER_OWNERSHIP_FEATURE_LEVEL,
   SHARE_GROUPS_LEVEL,
-  levelOf,
+  finalizedFeatureLevel,
 } from '../cluster/features.ts';
 import {
   DEAD_LETTER_SETTING,
@@ -30,7 +30,7 @@ const SETTINGS_SIZE_MAX = 4_000_000;
 
 /** Throws UNSUPPORTED_VERSION while some nodes of the cluster cannot serve share groups. */
 export function checkShareGroupsLevel(image: Pick<ClusterImage, 'features'>): void {
-  const level = levelOf(image.features, METADATA_VERSION);
+  const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
   if (level >= SHARE_GROUPS_LEVEL) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
@@ -41,7 +41,7 @@ export function checkShareGroupsLevel(image: Pick<ClusterImage, 'features'>): vo
 export function decideAlterGroupConfig(
   image: ClusterImage,
   change: Omit<AlterGroupConfig, 'kind'>,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   const { group, set, unset, onlyIfUnset } = change;
   checkShareGroupsLevel(image);
   const problem = validateGroupId(group);
@@ -76,7 +76,8 @@ function ownerChange(
   image: ClusterImage,
   { group, set, unset, onlyIfUnset, owner: caller }: Omit<AlterGroupConfig, 'kind'>,
 ): GroupRecord[] {
-  if (levelOf(image.features, METADATA_VERSION) < OWNERS_LEVEL) return [];
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL)
+    return [];
   const topic = unset.includes(DEAD_LETTER_SETTING) ? '' : set.get(DEAD_LETTER_SETTING);
   const isKept = onlyIfUnset && image.groupSettings.get(group)?.has(DEAD_LETTER_SETTING) === true;
   if (topic === undefined || isKept) return [];
@@ -87,7 +88,7 @@ function ownerChange(
 }
 
 function checkLevel({ features }: ClusterImage, name: string, needed: number): void {
-  const level = levelOf(features, METADATA_VERSION);
+  const level = finalizedFeatureLevel(features, METADATA_VERSION);
   if (level >= needed) return;
   const message = `${name} needs ${METADATA_VERSION} ${needed}, and the cluster uses ${level}: upgrade all nodes first`;
   throw new ApiError('INVALID_CONFIG', message);

@@ -7,13 +7,20 @@ import { closestSpelling } from '@relevo/base/closest-spelling';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from '../image.ts';
 import {
-  invalidValue,
+  invalidSettingValueError,
   parseStoredSetting,
   settingTextToStore,
-  typeOfKind,
+  settingTypeOfKind,
 } from './setting-kinds.ts';
-import { boolean, byName, defaultsOf, integer, ofKind, oneOf } from './setting-definitions.ts';
-import type { Setting, SettingDefinition, ValuesOf } from './setting-definitions.ts';
+import {
+  boolean,
+  indexSettingsByName,
+  settingDefaultsOf,
+  integer,
+  settingOfKind,
+  oneOf,
+} from './setting-definitions.ts';
+import type { Setting, SettingDefinition, SettingValuesOf } from './setting-definitions.ts';
 import type { DescribedSetting } from './topic-config.ts';
 
 /** Where a share group starts in a partition that it has not read before (`share.auto.offset.reset`). */
@@ -22,7 +29,7 @@ export type ShareOffsetReset =
   | { readonly kind: 'byDuration'; readonly durationMs: number };
 
 /** The parsed settings of a share group. */
-export type ShareSettings = ValuesOf<typeof SHARE_SETTING_DEFINITIONS>;
+export type ShareSettings = SettingValuesOf<typeof SHARE_SETTING_DEFINITIONS>;
 
 export const DEAD_LETTER_SETTING = 'errors.deadletterqueue.topic.name';
 export const JITTER_SETTING = 'share.retry.backoff.jitter';
@@ -41,7 +48,7 @@ interface ShareRow extends SettingDefinition {
 export const SHARE_SETTING_DEFINITIONS = {
   deadLetterTopic: {
     name: DEAD_LETTER_SETTING,
-    schema: ofKind({ type: 'text' }).default(''),
+    schema: settingOfKind({ type: 'text' }).default(''),
     syntax: {
       parse: (name: string): string | undefined =>
         name === '' || (isTopicName(name) && !name.startsWith('__')) ? name : undefined,
@@ -51,7 +58,7 @@ export const SHARE_SETTING_DEFINITIONS = {
   },
   autoOffsetReset: {
     name: 'share.auto.offset.reset',
-    schema: ofKind<ShareOffsetReset>({ type: 'text' }).default({ kind: 'latest' }),
+    schema: settingOfKind<ShareOffsetReset>({ type: 'text' }).default({ kind: 'latest' }),
     syntax: {
       parse: parseOffsetReset,
       valid: 'latest, earliest, or a duration such as by_duration:PT1H',
@@ -112,7 +119,7 @@ export const SHARE_SETTING_DEFINITIONS = {
   },
   retryBackoffJitter: {
     name: JITTER_SETTING,
-    schema: ofKind<number>({ type: 'fraction', min: 0, max: 1 }).default(0),
+    schema: settingOfKind<number>({ type: 'fraction', min: 0, max: 1 }).default(0),
     text: 'Each delay after a failed attempt is shortened at random by up to this part of it.',
   },
   retryBackoffMaxMs: {
@@ -132,13 +139,13 @@ export const SHARE_SETTING_DEFINITIONS = {
   },
 } satisfies Record<string, ShareRow>;
 
-export const SHARE_DEFAULTS: ShareSettings = defaultsOf(SHARE_SETTING_DEFINITIONS);
+export const SHARE_DEFAULTS: ShareSettings = settingDefaultsOf(SHARE_SETTING_DEFINITIONS);
 
 /** A group's rate limit, or 0 if it has none. */
 export const jobsPerMsOf = ({ rateLimitMax, rateLimitPerMs }: ShareSettings): number =>
   rateLimitMax / rateLimitPerMs;
 
-const SETTINGS = byName<keyof ShareSettings, ShareRow>(SHARE_SETTING_DEFINITIONS);
+const SETTINGS = indexSettingsByName<keyof ShareSettings, ShareRow>(SHARE_SETTING_DEFINITIONS);
 
 type WithGroups = Pick<ClusterImage, 'groupSettings'>;
 
@@ -179,7 +186,8 @@ export function shareSettingsOf(
 export function checkGroupSetting(name: string, given: string): string {
   const { kind, syntax } = settingNamed(name);
   const value = settingTextToStore(name, kind, given);
-  if (syntax && syntax.parse(value) === undefined) throw invalidValue(name, given, syntax.valid);
+  if (syntax && syntax.parse(value) === undefined)
+    throw invalidSettingValueError(name, given, syntax.valid);
   return value;
 }
 
@@ -214,7 +222,7 @@ export function describeGroupSettings(
     const inherited = { value, source } as const;
     const own = image.groupSettings.get(group)?.get(name);
     const effective = own === undefined ? inherited : ({ value: own, source: 'group' } as const);
-    const type = typeOfKind(kind);
+    const type = settingTypeOfKind(kind);
     return { name, ...effective, isDefault: own === undefined, inherited, type, note: '' };
   });
 }

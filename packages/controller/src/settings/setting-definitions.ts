@@ -14,14 +14,16 @@ export interface SettingDefinition {
 }
 
 /** The parsed values of the settings in `Rows`, by field. */
-export type ValuesOf<Rows extends SettingDefinitions> = {
+export type SettingValuesOf<Rows extends SettingDefinitions> = {
   readonly [Field in keyof Rows]: Rows[Field]['schema']['byDefault'];
 };
 
-export const defaultsOf = <Rows extends SettingDefinitions>(rows: Rows): ValuesOf<Rows> =>
+export const settingDefaultsOf = <Rows extends SettingDefinitions>(
+  rows: Rows,
+): SettingValuesOf<Rows> =>
   Object.fromEntries(
     Object.entries(rows).map(([field, { schema }]) => [field, schema.byDefault]),
-  ) as ValuesOf<Rows>;
+  ) as SettingValuesOf<Rows>;
 
 /** A setting's definition, plus the name of the property (`field`) that holds its parsed value. */
 export type Setting<Field, Row = SettingDefinition> = Row & {
@@ -29,7 +31,7 @@ export type Setting<Field, Row = SettingDefinition> = Row & {
   readonly kind: SettingKind;
 };
 
-export const byName = <Field extends string, Row extends SettingDefinition>(
+export const indexSettingsByName = <Field extends string, Row extends SettingDefinition>(
   rows: Readonly<Record<Field, Row>>,
 ): ReadonlyMap<string, Setting<Field, Row>> =>
   new Map(
@@ -44,7 +46,7 @@ interface Schema<Value, Kind = SettingKind> {
 }
 
 /** Declares the type of a setting. Call `.default(value)` on the result to get the setting's schema. */
-export const ofKind = <Value = string, Kind = SettingKind>(
+export const settingOfKind = <Value = string, Kind = SettingKind>(
   kind: NoInfer<Kind>,
 ): Schema<Value, Kind> => ({ default: (byDefault) => ({ kind, byDefault }) });
 
@@ -54,9 +56,9 @@ export const integer = (
   min: number,
   max: number,
   effective: Pick<IntegerKind, 'least' | 'most'> = {},
-): Schema<number, IntegerKind> => ofKind({ type: 'integer', min, max, ...effective });
+): Schema<number, IntegerKind> => settingOfKind({ type: 'integer', min, max, ...effective });
 
 export const oneOf = <const Value extends string>(...values: Value[]): Schema<Value> =>
-  ofKind({ type: 'oneOf', values });
+  settingOfKind({ type: 'oneOf', values });
 
-export const boolean: Schema<boolean> = ofKind({ type: 'oneOf', values: ['true', 'false'] });
+export const boolean: Schema<boolean> = settingOfKind({ type: 'oneOf', values: ['true', 'false'] });

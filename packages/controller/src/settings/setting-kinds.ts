@@ -1,7 +1,7 @@
 /** The kinds of values of topic and group settings. Values are stored as text. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { TEXT_BYTES_MAX } from '@relevo/base/limits';
+import { STORED_STRING_BYTES_MAX } from '@relevo/base/limits';
 
 export type SettingKind =
   | {
@@ -33,27 +33,31 @@ const NO_LIMIT = Number.MAX_SAFE_INTEGER;
  */
 export function settingTextToStore(name: string, kind: SettingKind, given: string): string {
   const value = given.trim();
-  if (utf8Encode(value).length > TEXT_BYTES_MAX) {
-    throw invalidValue(name, given, `a value of up to ${TEXT_BYTES_MAX} bytes`);
+  if (utf8Encode(value).length > STORED_STRING_BYTES_MAX) {
+    throw invalidSettingValueError(
+      name,
+      given,
+      `a value of up to ${STORED_STRING_BYTES_MAX} bytes`,
+    );
   }
   if (kind.type === 'text') return value;
   if (kind.type === 'list') {
     const items = itemsOf(value);
     const list = (kind.values === undefined ? items : [...new Set(items)]).join(',');
     if (parseStoredSetting(kind, list) !== undefined) return list;
-    throw invalidValue(name, given, `${kind.values?.join(' or ')}, or a list of them`);
+    throw invalidSettingValueError(name, given, `${kind.values?.join(' or ')}, or a list of them`);
   }
   if (kind.type === 'oneOf') {
     const meant = isSwitch(kind.values) ? value.toLowerCase() : value;
     if (kind.values.includes(meant)) return meant;
-    throw invalidValue(name, given, kind.values.join(' or '));
+    throw invalidSettingValueError(name, given, kind.values.join(' or '));
   }
   const number = numberOf(kind, value) ?? Number.NaN;
   if (number >= kind.min && number <= kind.max) {
     return String(kind.type === 'integer' ? BigInt(value) : number);
   }
   const what = kind.type === 'integer' ? 'a whole number' : 'a number';
-  throw invalidValue(name, given, `${what} from ${kind.min} to ${kind.max}`);
+  throw invalidSettingValueError(name, given, `${what} from ${kind.min} to ${kind.max}`);
 }
 
 /**
@@ -84,7 +88,7 @@ export function parseStoredSetting(
 
 export type SettingType = 'boolean' | 'int' | 'long' | 'double' | 'list' | 'text';
 
-export function typeOfKind(kind: SettingKind): SettingType {
+export function settingTypeOfKind(kind: SettingKind): SettingType {
   if (kind.type === 'integer') return kind.max >= 2 ** 31 ? 'long' : 'int';
   if (kind.type === 'fraction') return 'double';
   if (kind.type === 'list') return 'list';
@@ -101,7 +105,7 @@ function numberOf(kind: SettingKind & { readonly max: number }, value: string): 
   return kind.max === NO_LIMIT ? Math.max(-NO_LIMIT, Math.min(number, NO_LIMIT)) : number;
 }
 
-export function invalidValue(name: string, value: string, valid: string): ApiError {
+export function invalidSettingValueError(name: string, value: string, valid: string): ApiError {
   const shown = value.length > 100 ? `${value.slice(0, 100)}…` : value;
   return new ApiError('INVALID_CONFIG', `${name} cannot be "${shown}": set it to ${valid}`);
 }

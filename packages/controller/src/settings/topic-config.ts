@@ -5,19 +5,21 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { closestSpelling } from '@relevo/base/closest-spelling';
-import { parseStoredSetting, settingTextToStore, typeOfKind } from './setting-kinds.ts';
+import { parseStoredSetting, settingTextToStore, settingTypeOfKind } from './setting-kinds.ts';
 import type { SettingKind, SettingType } from './setting-kinds.ts';
-import { byName, defaultsOf } from './setting-definitions.ts';
-import type { SettingDefinition, ValuesOf } from './setting-definitions.ts';
+import { indexSettingsByName, settingDefaultsOf } from './setting-definitions.ts';
+import type { SettingDefinition, SettingValuesOf } from './setting-definitions.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
 import { TOPIC_SETTING_DEFINITIONS } from './topic-setting-table.ts';
 
 /** The parsed settings of a topic. */
-export type TopicSettings = ValuesOf<typeof TOPIC_SETTING_DEFINITIONS>;
+export type TopicSettings = SettingValuesOf<typeof TOPIC_SETTING_DEFINITIONS>;
 
-export const TOPIC_DEFAULTS: TopicSettings = defaultsOf(TOPIC_SETTING_DEFINITIONS);
+export const TOPIC_DEFAULTS: TopicSettings = settingDefaultsOf(TOPIC_SETTING_DEFINITIONS);
 
-const SETTINGS = byName<keyof TopicSettings, SettingDefinition>(TOPIC_SETTING_DEFINITIONS);
+const SETTINGS = indexSettingsByName<keyof TopicSettings, SettingDefinition>(
+  TOPIC_SETTING_DEFINITIONS,
+);
 
 /** Returns what a topic setting means; undefined if it is unknown or has no effect. */
 export const topicSettingText = (name: string): string | undefined => SETTINGS.get(name)?.text;
@@ -105,7 +107,7 @@ export function describeTopicSettings(
     const own = config.get(name);
     const { value, source } =
       own === undefined ? inherited : ({ value: own, source: 'topic' } as const);
-    const type = typeOfKind(kind);
+    const type = settingTypeOfKind(kind);
     return { name, value, isDefault: own === undefined, source, inherited, type, note };
   };
   return [

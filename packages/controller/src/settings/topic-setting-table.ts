@@ -1,7 +1,7 @@
 /** The topic settings that have an effect, with Kafka's names and every value that Kafka accepts. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
-import { boolean, integer, ofKind, oneOf } from './setting-definitions.ts';
+import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
+import { boolean, integer, settingOfKind, oneOf } from './setting-definitions.ts';
 import type { SettingDefinitions } from './setting-definitions.ts';
 
 type CleanupPolicy = '' | 'delete' | 'compact' | 'compact,delete';
@@ -20,7 +20,7 @@ const STRATEGIES = ['', 'io.confluent.kafka.serializers.subject.'].flatMap((path
 export const TOPIC_SETTING_DEFINITIONS = {
   cleanupPolicy: {
     name: 'cleanup.policy',
-    schema: ofKind<CleanupPolicy>({ type: 'list', values: ['delete', 'compact'] }).default(
+    schema: settingOfKind<CleanupPolicy>({ type: 'list', values: ['delete', 'compact'] }).default(
       'delete',
     ),
     text:
@@ -38,8 +38,8 @@ export const TOPIC_SETTING_DEFINITIONS = {
     text: 'Like `confluent.value.subject.name.strategy`, for keys.',
   },
   confluentSchemaValidationContextName: {
-    name: CONTEXT_SETTING,
-    schema: ofKind({ type: 'text' }).default('default'),
+    name: SCHEMA_CONTEXT_SETTING,
+    schema: settingOfKind({ type: 'text' }).default('default'),
     text:
       "The context of the topic's schemas, such as `.prod`, or `.` for the default context. With " +
       '`default`, readers search the contexts.',
@@ -74,7 +74,7 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   followerReplicationThrottledReplicas: {
     name: 'follower.replication.throttled.replicas',
-    schema: ofKind({ type: 'list' }).default(''),
+    schema: settingOfKind({ type: 'list' }).default(''),
     text:
       'The new replicas of moves to which `follower.replication.throttled.rate` of their brokers ' +
       'applies: `*`, or `PARTITION:BROKER` with commas between them. New writes are copied on top ' +
@@ -111,12 +111,12 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   leaderPreferredRacks: {
     name: 'leader.preferred.racks',
-    schema: ofKind({ type: 'list', isOrdered: true }).default(''),
+    schema: settingOfKind({ type: 'list', isOrdered: true }).default(''),
     text: 'The racks whose replicas should lead, the best first, with commas between them.',
   },
   leaderReplicationThrottledReplicas: {
     name: 'leader.replication.throttled.replicas',
-    schema: ofKind({ type: 'list' }).default(''),
+    schema: settingOfKind({ type: 'list' }).default(''),
     text:
       'The leaders to which `leader.replication.throttled.rate` applies while they fill the new ' +
       'replicas of moves: `*`, or `PARTITION:BROKER` with commas between them.',
@@ -164,7 +164,7 @@ export const TOPIC_SETTING_DEFINITIONS = {
   },
   minCleanableDirtyRatio: {
     name: 'min.cleanable.dirty.ratio',
-    schema: ofKind<number>({ type: 'fraction', min: 0, max: 1 }).default(0.5),
+    schema: settingOfKind<number>({ type: 'fraction', min: 0, max: 1 }).default(0.5),
     text: 'A log is compacted when this share of its bytes was appended since the last compaction.',
   },
   minCompactionLagMs: {

@@ -19,10 +19,10 @@ import { assert, defined } from '@relevo/base/assert';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokerImage, ClusterImage, PartitionImage } from '../image.ts';
 import { targetReplicasOf } from '../moves/moves.ts';
-import { leaderRank } from './racks.ts';
+import { leaderRackRank } from './racks.ts';
 import type { RackPolicy } from './racks.ts';
 
-export interface PlacementRequest {
+export interface ReplicaPlacementRequest {
   readonly count: number;
   /** The number of replicas per partition, which must not exceed the number of brokers. */
   readonly replicationFactor: number;
@@ -67,7 +67,7 @@ interface Load {
 }
 
 /** Chooses the replicas of each new partition, the preferred leader first. */
-export function placeReplicas(image: ClusterImage, request: PlacementRequest): BrokerId[][] {
+export function placeReplicas(image: ClusterImage, request: ReplicaPlacementRequest): BrokerId[][] {
   const { count, replicationFactor, brokers } = request;
   assert(replicationFactor >= 1 && replicationFactor <= brokers.length, 'enough brokers', {
     replicationFactor,
@@ -122,7 +122,7 @@ const onRackOf = ({ rack }: Load, chosen: readonly Load[]): number =>
  */
 export function resizeReplicas(
   image: ClusterImage,
-  request: Omit<PlacementRequest, 'count'>,
+  request: Omit<ReplicaPlacementRequest, 'count'>,
 ): BrokerId[][] {
   const { existing, replicationFactor, brokers } = request;
   const loads = loadsOf(image, { ...request, brokers: [...image.brokers.values()] });
@@ -186,13 +186,13 @@ function best(loads: readonly Load[], compare: (a: Load, b: Load) => number): Lo
   return found;
 }
 
-function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>): Load[] {
+function loadsOf(image: ClusterImage, request: Omit<ReplicaPlacementRequest, 'count'>): Load[] {
   const { racks } = request;
   const loads = shuffled(request.brokers, request.seed).map(({ id, rack }, rank): Load => ({
     id,
     rack: rack === '' ? `broker ${id}` : `rack ${rack}`,
     rank,
-    leaderRank: racks === undefined ? 0 : leaderRank(id, racks),
+    leaderRank: racks === undefined ? 0 : leaderRackRank(id, racks),
     lacksRack: Number(rack === '' && (racks?.minRacks ?? 1) > 1),
     replicasMax: request.replicasMax ?? Infinity,
     topicLeaders: 0,

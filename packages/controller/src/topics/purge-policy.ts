@@ -2,10 +2,14 @@
  * Decides when deleted topics that are kept for undo are purged for good: when their retention
  * ends, when too many are kept, or when a disk fills up. The oldest go first.
  */
-import { FutureDates } from '@relevo/base/future-dates';
+import { FutureDateTracker } from '@relevo/base/future-dates';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ClusterLoad } from '../brokers/cluster-load.ts';
-import { METADATA_VERSION, UNDO_LEVEL, levelOf } from '../cluster/features.ts';
+import {
+  METADATA_VERSION,
+  TOPIC_UNDELETE_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { ClusterImage, HiddenTopic } from '../image.ts';
 import type { ClusterState } from '../parts/cluster.ts';
 
@@ -25,19 +29,20 @@ const FREE_BYTES_MIN = 2 * 2 ** 20;
 const SETTLE_MS = 10_000;
 
 /** Returns how long a deleted topic stays restorable. `setting` is `deleted.topic.retention.ms`, if set. */
-export function undoPeriodMs(image: ClusterState, setting: number | undefined): number {
-  if (levelOf(image.features, METADATA_VERSION) < UNDO_LEVEL) return 0;
+export function topicRestorePeriodMs(image: ClusterState, setting: number | undefined): number {
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < TOPIC_UNDELETE_FEATURE_LEVEL)
+    return 0;
   return setting ?? (image.hasUndoByDefault ? RETENTION_DEFAULT_MS : 0);
 }
 
-export const oldestFirst = ({ hiddenTopics }: ClusterImage): HiddenTopic[] =>
+export const deletedTopicsOldestFirst = ({ hiddenTopics }: ClusterImage): HiddenTopic[] =>
   [...hiddenTopics.values()].sort((a, b) => a.deletion.deletedMs - b.deletion.deletedMs);
 
-export type PurgeCause = 'time' | 'partitions' | 'disk';
+export type TopicPurgeCause = 'time' | 'partitions' | 'disk';
 
-export class PurgePolicy {
+export class DeletedTopicPurgePolicy {
   readonly #load: ClusterLoad;
-  readonly #futureDates = new FutureDates<Uuid>();
+  readonly #futureDates = new FutureDateTracker<Uuid>();
   /**
    * The free disk space that each broker is expected to have after recent purges of deleted topics.
    * Without it, a stale disk report would cause more topics to be purged.
@@ -56,9 +61,9 @@ export class PurgePolicy {
     image: ClusterImage,
     { periodMs, partitionsMax }: { readonly periodMs: number; readonly partitionsMax: number },
     now: { readonly wallMs: number; readonly expiryMs?: number; readonly monotonicMs: number },
-  ): ReadonlyMap<HiddenTopic, PurgeCause> {
-    const hidden = oldestFirst(image);
-    const due = new Map<HiddenTopic, PurgeCause>();
+  ): ReadonlyMap<HiddenTopic, TopicPurgeCause> {
+    const hidden = deletedTopicsOldestFirst(image);
+    const due = new Map<HiddenTopic, TopicPurgeCause>();
     let partitions = hidden.reduce((sum, topic) => sum + topic.partitions.length, 0);
     this.#futureDates.keepOnly(image.hiddenTopics);
     for (const topic of hidden) {

@@ -7,16 +7,20 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { describeRackShortage, distinctRacksOf, spansRacks } from '@relevo/base/in-sync';
-import type { RackRule } from '@relevo/base/in-sync';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '../cluster/features.ts';
+import { describeRackShortage, distinctRacksOf, spansMinInSyncRacks } from '@relevo/base/in-sync';
+import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '../cluster/features.ts';
 import type { ClusterImage, StoredTopic } from '../image.ts';
 import { removingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
 import type { Assignment } from '../parts/assignment.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 
-export interface RackPolicy extends RackRule {
+export interface RackPolicy extends MinInSyncRacksRule {
   /** The racks in which partition leaders should be (`leader.preferred.racks`), the most preferred first. */
   readonly preferred: readonly string[];
 }
@@ -29,7 +33,10 @@ export const rackPolicyOf = (
   minRacks: settings.minInsyncRacks,
   // Ignore `leader.preferred.racks` until all nodes support changing the order of a partition's
   // replicas.
-  preferred: levelOf(features, METADATA_VERSION) < MOVES_LEVEL ? [] : preferredRacksOf(settings),
+  preferred:
+    finalizedFeatureLevel(features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL
+      ? []
+      : preferredRacksOf(settings),
 });
 
 const preferredRacksOf = ({ leaderPreferredRacks }: TopicSettings): string[] =>
@@ -41,7 +48,7 @@ const preferredRacksOf = ({ leaderPreferredRacks }: TopicSettings): string[] =>
  * The position of the broker's rack in `leader.preferred.racks`; a lower rank makes a better
  * leader. All racks that are not listed share the last rank.
  */
-export function leaderRank(id: BrokerId, { preferred, brokers }: RackPolicy): number {
+export function leaderRackRank(id: BrokerId, { preferred, brokers }: RackPolicy): number {
   if (preferred.length === 0) return 0;
   const rank = preferred.indexOf(brokers.get(id)?.rack ?? '');
   return rank < 0 ? preferred.length : rank;
@@ -51,18 +58,18 @@ export function leaderRank(id: BrokerId, { preferred, brokers }: RackPolicy): nu
  * Sorts brokers by `leader.preferred.racks`, the best first. Those of the same rank keep their
  * order.
  */
-export const byLeaderRank = (ids: readonly BrokerId[], policy: RackPolicy): BrokerId[] =>
-  ids.toSorted((a, b) => leaderRank(a, policy) - leaderRank(b, policy));
+export const sortByLeaderRackRank = (ids: readonly BrokerId[], policy: RackPolicy): BrokerId[] =>
+  ids.toSorted((a, b) => leaderRackRank(a, policy) - leaderRackRank(b, policy));
 
 /**
  * Sorts the replicas by `leader.preferred.racks`. Replicas that a running reassignment will remove
  * stay last.
  */
-export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): Assignment {
+export function replicasByPreferredRack(assignment: Assignment, policy: RackPolicy): Assignment {
   if (policy.preferred.length === 0) return assignment;
   const { move, placedByHand } = assignment;
-  const to = byLeaderRank(targetReplicasOf(assignment), policy);
-  const replicas = [...to, ...byLeaderRank(removingReplicasOf(assignment), policy)];
+  const to = sortByLeaderRackRank(targetReplicasOf(assignment), policy);
+  const replicas = [...to, ...sortByLeaderRackRank(removingReplicasOf(assignment), policy)];
   return { replicas, move: move && { ...move, to }, placedByHand };
 }
 
@@ -71,14 +78,15 @@ export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): As
  * replica or, if it may not lead, a replica whose rack comes before the leader's in
  * `leader.preferred.racks`.
  */
-export function handBackTarget(
+export function leadershipHandBackTarget(
   { replicas, leader }: { readonly replicas: readonly BrokerId[]; readonly leader: BrokerId },
   mayLead: (id: BrokerId) => boolean,
   policy: RackPolicy | undefined,
 ): BrokerId | undefined {
   const first = replicas.find(mayLead);
   if (first === undefined || first === leader) return undefined;
-  const isBetter = policy !== undefined && leaderRank(first, policy) < leaderRank(leader, policy);
+  const isBetter =
+    policy !== undefined && leaderRackRank(first, policy) < leaderRackRank(leader, policy);
   return isBetter || first === replicas[0] ? first : undefined;
 }
 
@@ -105,7 +113,7 @@ export function checkRackSettings(
     throw refuse(`min.insync.racks is ${after.minInsyncRacks}`);
   const policy = rackPolicyOf(image, after);
   topic?.partitions.map(targetReplicasOf).forEach((replicas, number) => {
-    if (spansRacks(replicas, policy)) return;
+    if (spansMinInSyncRacks(replicas, policy)) return;
     throw new ApiError(
       'INVALID_CONFIG',
       `${partitionName(topicLabelOf(topic), number)} would refuse all writes with acks=all. Its replicas span ` +

@@ -9,12 +9,12 @@ import {
   partitionEpoch,
 } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
-import { DECISION_BYTES_MAX } from '@relevo/base/limits';
+import { describeRackShortage, spansMinInSyncRacks } from '@relevo/base/in-sync';
+import { COORDINATOR_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
+import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import type {
   AlterTopicConfig,
   ClusterDefaults,
@@ -22,7 +22,7 @@ import type {
   CreatePartitionsAnswer,
   CreateTopic,
   CreateTopicAnswer,
-  Decision,
+  ControllerDecision,
   DeleteTopic,
   DeleteTopicAnswer,
   EmptyAnswer,
@@ -35,23 +35,23 @@ import {
 } from '../leaders/elections.ts';
 import type { ElectionRules } from '../leaders/elections.ts';
 import {
-  ALL_SETTINGS_LEVEL,
+  ALL_TOPIC_SETTINGS_LEVEL,
   COMPACTION_LEVEL,
-  CONTEXTS_LEVEL,
+  SCHEMA_CONTEXTS_FEATURE_LEVEL,
   METADATA_VERSION,
-  MOVES_LEVEL,
+  REPLICA_MOVES_FEATURE_LEVEL,
   SCHEMAS_LEVEL,
   TIMELINES_LEVEL,
   ZONES_LEVEL,
-  levelOf,
+  finalizedFeatureLevel,
 } from '../cluster/features.ts';
-import { isDegraded, isEligible, isNeverLed } from '../image.ts';
+import { isDegraded, isBrokerEligibleToLead, hasNeverHadLeader } from '../image.ts';
 import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from '../image.ts';
-import { FOLLOWED_SETTINGS } from '../mirrors/mirror-rules.ts';
+import { MIRROR_COPIED_TOPIC_SETTINGS } from '../mirrors/mirror-rules.ts';
 import { targetReplicasOf } from '../moves/moves.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from '../parts/partitions.ts';
 import { placeReplicas } from './placement.ts';
-import { byLeaderRank, checkRackSettings, rackPolicyOf } from './racks.ts';
+import { sortByLeaderRackRank, checkRackSettings, rackPolicyOf } from './racks.ts';
 import type { RackPolicy } from './racks.ts';
 import type { MetadataRecord } from '../records.ts';
 import { topicNamed } from '../refusals.ts';
@@ -66,7 +66,7 @@ import {
 import type { TopicSettings } from '../settings/topic-config.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
-import { checkAllowed } from './topic-state.ts';
+import { checkTopicStateAllows } from './topic-state.ts';
 
 /**
  * The most partitions of a topic. A topic is created in one log entry, which must not exceed a few
@@ -76,7 +76,7 @@ export const PARTITIONS_PER_TOPIC_MAX = 10_000;
 export const REPLICATION_FACTOR_MAX = 50;
 
 /**
- * The longest value of a topic setting that nodes below `ALL_SETTINGS_LEVEL` accept in a metadata
+ * The longest value of a topic setting that nodes below `ALL_TOPIC_SETTINGS_LEVEL` accept in a metadata
  * record.
  */
 const OLDER_VALUE_MAX = 8192;
@@ -94,18 +94,18 @@ export function decideCreateTopic(
   image: ClusterImage,
   command: CreateTopic,
   defaults: ClusterDefaults,
-): Decision<CreateTopicAnswer> {
+): ControllerDecision<CreateTopicAnswer> {
   const { name, topicId, internal } = command;
   checkTopicName(name);
   if (internal) checkInternal(image, name);
-  else checkNotReserved(name);
+  else checkTopicNameNotReserved(name);
   checkTopicId(image, command);
   const existing = image.topicsByName.get(name);
   if (existing !== undefined && existing.id === topicId) return alreadyCreated(existing);
   if (existing !== undefined) {
     throw new ApiError('TOPIC_ALREADY_EXISTS', `topic "${name}" already exists`);
   }
-  const config = checkedSettings(image, command.config);
+  const config = validatedTopicSettings(image, command.config);
   const after = topicSettings(config, defaults.topic);
   checkCompactionLags(after);
   changeTiering(image, topicId, { before: defaults.topic, after });
@@ -134,7 +134,13 @@ export function decideCreateTopic(
     defaults,
   );
   const records = [
-    { kind: 'topicCreation', topicId, name, internal, ...storageNameFor(image, command) } as const,
+    {
+      kind: 'topicCreation',
+      topicId,
+      name,
+      internal,
+      ...chooseTopicStorageName(image, command),
+    } as const,
     ...settings,
     ...partitions,
   ];
@@ -146,7 +152,7 @@ export function decideCreateTopic(
  * plain name is taken: a deleted topic, or a topic that was restored under another name, may still
  * store its data under it.
  */
-export function storageNameFor(
+export function chooseTopicStorageName(
   { topicsByStorageName }: ClusterImage,
   { name, topicId }: Pick<CreateTopic, 'name' | 'topicId'>,
 ): { storageName?: string } {
@@ -160,7 +166,7 @@ export function storageNameFor(
 }
 
 /** Builds the success response for a retried request to create a topic, if the first attempt has created it. */
-const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
+const alreadyCreated = (topic: LiveTopic): ControllerDecision<CreateTopicAnswer> => ({
   records: [],
   atomic: true,
   response: {
@@ -187,7 +193,7 @@ function checkInternal(image: ClusterImage, name: string): void {
       `internal topics need a reserved name, not "${name}"`,
     );
   }
-  if (levelOf(image.features, METADATA_VERSION) >= 1) return;
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) >= 1) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
     `the internal topic "${name}" needs metadata.version 1: it is created when all nodes run a version that supports it`,
@@ -224,7 +230,7 @@ function checkAcceptsWrites(topic: string, before: TopicSettings, after: TopicSe
     const message = `"${topic}" is an internal topic: its ${name} must be at least ${least}, so that the brokers can write to it`;
     throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
   };
-  const bytes = Math.min(before.maxMessageBytes, DECISION_BYTES_MAX);
+  const bytes = Math.min(before.maxMessageBytes, COORDINATOR_BATCH_BYTES_MAX);
   check('max.message.bytes', after.maxMessageBytes, bytes);
   check(
     'message.timestamp.before.max.ms',
@@ -237,7 +243,7 @@ function checkAcceptsWrites(topic: string, before: TopicSettings, after: TopicSe
  * Refuses a name that is reserved for internal topics. Call it only for new topics: one that
  * already has such a name keeps it.
  */
-export function checkNotReserved(name: string): void {
+export function checkTopicNameNotReserved(name: string): void {
   if (!isReserved(name)) return;
   const reserved = [...RESERVED_NAMES, `${RESERVED_PREFIX}*`].join(', ');
   throw new ApiError(
@@ -304,7 +310,7 @@ function brokersFor(image: ClusterImage, topic: string, factor: number): BrokerI
   const lacking = factor - live.length;
   if (topic !== MIRROR_STATE_TOPIC || lacking <= 0 || lacking >= live.length) return live;
   const down = [...image.brokers.values()]
-    .filter(({ id }) => !isEligible(image, id) && !image.decommissioning.has(id))
+    .filter(({ id }) => !isBrokerEligibleToLead(image, id) && !image.decommissioning.has(id))
     .sort((a, b) => a.id - b.id);
   return down.length < lacking ? live : [...live, ...down.slice(0, lacking)];
 }
@@ -335,7 +341,7 @@ function checkReplicationFactor(wanted: number, live: number, given: boolean): v
 /** The brokers that can get new replicas. */
 export const liveBrokers = (image: ClusterImage): BrokerImage[] =>
   [...image.brokers.values()].filter(
-    ({ id }) => isEligible(image, id) && !image.decommissioning.has(id),
+    ({ id }) => isBrokerEligibleToLead(image, id) && !image.decommissioning.has(id),
   );
 
 function checkedAssignment(
@@ -385,7 +391,7 @@ function checkReplicas(
     if (stranger !== undefined) throw refuse(`has broker ${stranger}, which does not exist`);
     const leaving = replicas.find((id) => image.decommissioning.has(id));
     if (leaving !== undefined) throw refuse(`has broker ${leaving}, which is being decommissioned`);
-    if (!replicas.some((id) => isEligible(image, id))) {
+    if (!replicas.some((id) => isBrokerEligibleToLead(image, id))) {
       throw refuse(`has no live broker for partition ${partition}`);
     }
   });
@@ -403,7 +409,7 @@ interface NewReplicas {
  * record.
  */
 function checkSpan(name: string, { assignment, isGiven, racks }: NewReplicas): void {
-  const narrow = assignment.find((replicas) => !spansRacks(replicas, racks));
+  const narrow = assignment.find((replicas) => !spansMinInSyncRacks(replicas, racks));
   if (narrow === undefined) return;
   throw new ApiError(
     isGiven ? 'INVALID_REPLICA_ASSIGNMENT' : 'INVALID_REPLICATION_FACTOR',
@@ -422,8 +428,10 @@ function newPartitions(
   defaults: ClusterDefaults,
 ): (PartitionCreationRecord | PartitionsCreationRecord)[] {
   const { topicId, first, racks } = what;
-  const assignment = what.assignment.map((replicas) => byLeaderRank(replicas, racks));
-  const isMarked = what.isGiven && levelOf(image.features, METADATA_VERSION) >= MOVES_LEVEL;
+  const assignment = what.assignment.map((replicas) => sortByLeaderRackRank(replicas, racks));
+  const isMarked =
+    what.isGiven &&
+    finalizedFeatureLevel(image.features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
   const mark = isMarked ? { placedByHand: true } : {};
   const led = assignment.slice(0, defaults.firstElectionsPerEntry).map((replicas, offset) => ({
     ...newPartition(image, { topicId, partition: first + offset, replicas }),
@@ -445,7 +453,7 @@ export function newPartition(
     readonly replicas: readonly BrokerId[];
   },
 ): PartitionCreationRecord {
-  const isr = where.replicas.filter((id) => isEligible(image, id));
+  const isr = where.replicas.filter((id) => isBrokerEligibleToLead(image, id));
   const { leader } = electLeader({
     replicas: where.replicas,
     isr,
@@ -471,16 +479,16 @@ export function newPartition(
  * Validates topic settings, and returns the texts to store. Throws if some nodes would not
  * understand a value.
  */
-export function checkedSettings(
+export function validatedTopicSettings(
   image: ClusterImage,
   given: ReadonlyMap<string, string>,
 ): ReadonlyMap<string, string> {
-  const level = levelOf(image.features, METADATA_VERSION);
+  const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
   return new Map(
     [...given].map(([name, text]) => {
       const checked = checkTopicSetting(name, text);
       // Older brokers accept `cleanup.policy=compact,delete`, but not `delete,compact`.
-      const isReordered = level < ALL_SETTINGS_LEVEL && checked === 'delete,compact';
+      const isReordered = level < ALL_TOPIC_SETTINGS_LEVEL && checked === 'delete,compact';
       const value = isReordered ? 'compact,delete' : checked;
       const needed = levelNeeded(name, value);
       if (level >= needed) return [name, value];
@@ -497,14 +505,14 @@ function levelNeeded(name: string, value: string): number {
   // Schema validation needs all brokers upgraded, because an older leader would ignore the setting.
   if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
     return SCHEMAS_LEVEL;
-  if (name === CONTEXT_SETTING && value !== 'default') return CONTEXTS_LEVEL;
+  if (name === SCHEMA_CONTEXT_SETTING && value !== 'default') return SCHEMA_CONTEXTS_FEATURE_LEVEL;
   if (name === 'topic.frozen' && value === 'true') return TIMELINES_LEVEL;
   if (name === 'min.insync.racks' && value !== '1') return ZONES_LEVEL;
   if (name === 'leader.preferred.racks' && value !== '') return ZONES_LEVEL;
-  if (value.length > OLDER_VALUE_MAX) return ALL_SETTINGS_LEVEL;
+  if (value.length > OLDER_VALUE_MAX) return ALL_TOPIC_SETTINGS_LEVEL;
   if (name !== CLEANUP_POLICY || value === 'delete') return 0;
   // An older broker that does not know this `cleanup.policy` would delete old segments.
-  return value === '' ? ALL_SETTINGS_LEVEL : COMPACTION_LEVEL;
+  return value === '' ? ALL_TOPIC_SETTINGS_LEVEL : COMPACTION_LEVEL;
 }
 
 function checkCompactionLags({ minCompactionLagMs, maxCompactionLagMs }: TopicSettings): void {
@@ -518,7 +526,7 @@ function checkCompactionLags({ minCompactionLagMs, maxCompactionLagMs }: TopicSe
 export function decideDeleteTopic(
   image: ClusterImage,
   command: DeleteTopic,
-): Decision<DeleteTopicAnswer> {
+): ControllerDecision<DeleteTopicAnswer> {
   const { id: topicId } = ownTopic(image, command.name);
   if (command.topicId !== undefined && command.topicId !== topicId) {
     throw new ApiError(
@@ -541,7 +549,7 @@ export function decideCreatePartitions(
   image: ClusterImage,
   command: CreatePartitions,
   defaults: ClusterDefaults,
-): Decision<CreatePartitionsAnswer> {
+): ControllerDecision<CreatePartitionsAnswer> {
   const topic = ownTopic(image, command.topic);
   const had = topic.partitions.length;
   checkPartitionCount(command.partitions);
@@ -551,7 +559,7 @@ export function decideCreatePartitions(
       `"${topic.name}" already has ${had} partitions, and the number can only increase: use more than ${had}`,
     );
   }
-  checkAllowed(image, topic.id, 'alter', 'add partitions');
+  checkTopicStateAllows(image, topic.id, 'alter', 'add partitions');
   const { assignment = [] } = command;
   const racks = rackPolicyOf(image, topicSettings(topic.config, defaults.topic));
   const placed =
@@ -616,10 +624,10 @@ export function decideAlterTopicConfig(
   image: ClusterImage,
   command: AlterTopicConfig,
   defaults: ClusterDefaults,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   const topic = topicNamed(image, command.topic);
   const { unset } = command;
-  const set = checkedSettings(image, command.set);
+  const set = validatedTopicSettings(image, command.set);
   if (topic.internal) checkKeepsState(topic.name, [...set.keys(), ...unset]);
   for (const name of unset) {
     checkTopicSettingName(name);
@@ -631,7 +639,8 @@ export function decideAlterTopicConfig(
   const records: MetadataRecord[] = [];
   const change = (name: string, value: string | undefined): void => {
     if (config.get(name) === value) return;
-    if (FOLLOWED_SETTINGS.includes(name)) checkAllowed(image, topic.id, 'alter', `change ${name}`);
+    if (MIRROR_COPIED_TOPIC_SETTINGS.includes(name))
+      checkTopicStateAllows(image, topic.id, 'alter', `change ${name}`);
     if (value === undefined) config.delete(name);
     else config.set(name, value);
     records.push({ kind: 'topicSetting', topicId: topic.id, name, value });
@@ -665,7 +674,7 @@ export function electionsAfterConfigChange(
 ): readonly MetadataRecord[] {
   const conditions = brokerConditionsOf(image);
   return topic.partitions.flatMap((partition, number) => {
-    if (isNeverLed(partition)) return [];
+    if (hasNeverHadLeader(partition)) return [];
     const change = changePartition({
       topicId: topic.id,
       partition: number,

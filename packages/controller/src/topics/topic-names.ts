@@ -20,6 +20,6 @@ export function checkTopicName(name: string): void {
  * Refuses a topic name that is too long, so that later error messages never quote a huge name.
  * Throws INVALID_TOPIC_EXCEPTION.
  */
-export function checkNameLength(name: string): void {
+export function checkTopicNameLength(name: string): void {
   if (name.length > TOPIC_NAME_MAX) checkTopicName(name);
 }

@@ -41,14 +41,14 @@ const TABLE: Readonly<Record<TopicState, Row>> = {
 };
 
 /** The topic setting that makes a topic read-only, so that clients can switch to its copy in another cluster. */
-export const FROZEN_SETTING = 'topic.frozen';
-const FROZEN_TEXT = `has ${FROZEN_SETTING}=true`;
+export const TOPIC_FROZEN_SETTING = 'topic.frozen';
+const FROZEN_TEXT = `has ${TOPIC_FROZEN_SETTING}=true`;
 
-export const isFrozen = ({ topicsById }: ClusterImage, id: Uuid): boolean =>
-  topicsById.get(id)?.config.get(FROZEN_SETTING) === 'true';
+export const isTopicFrozen = ({ topicsById }: ClusterImage, id: Uuid): boolean =>
+  topicsById.get(id)?.config.get(TOPIC_FROZEN_SETTING) === 'true';
 
 /** Returns `allowed`, or the reason why the topic's state, such as being mirrored or frozen, forbids the action. */
-export function decideAction(
+export function topicStateVerdict(
   image: ClusterImage,
   id: Uuid,
   action: TopicAction,
@@ -57,7 +57,7 @@ export function decideAction(
   const phase = entry?.mirror === '' ? 'detached' : entry?.phase;
   const reason = TABLE[phase === undefined || phase === 'promoted' ? 'live' : phase][action];
   const ifFrozen = reason === 'rewinding' ? undefined : TABLE.frozen[action];
-  return ifFrozen && isFrozen(image, id) ? ifFrozen : (reason ?? 'allowed');
+  return ifFrozen && isTopicFrozen(image, id) ? ifFrozen : (reason ?? 'allowed');
 }
 
 /** Returns an error if the topic's state forbids the action. `attempt` describes the action in the error message. */
@@ -69,7 +69,7 @@ export function topicStateError(
 ): Refusal | undefined {
   // The topic id need not be validated before the cast: an invalid id matches no topic.
   const id = topicId as Uuid;
-  const reason = decideAction(image, id, action);
+  const reason = topicStateVerdict(image, id, action);
   if (reason === 'allowed') return undefined;
   const { name, mirror } = image.mirroredTopics.get(id) ?? {};
   const message = {
@@ -83,7 +83,7 @@ export function topicStateError(
 }
 
 /** Throws an ApiError if the topic's state, such as being frozen or mirrored, forbids the action. */
-export function checkAllowed(...question: Parameters<typeof topicStateError>): void {
+export function checkTopicStateAllows(...question: Parameters<typeof topicStateError>): void {
   const refusal = topicStateError(...question);
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
 }

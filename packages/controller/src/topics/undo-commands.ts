@@ -6,24 +6,30 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import { emptyPartitionChange } from '../activation.ts';
 import { decisionOf } from '../commands.ts';
-import type { Decision, DeletionRef, EmptyAnswer, PurgeTopic, RestoreTopic } from '../commands.ts';
+import type {
+  ControllerDecision,
+  TopicDeletionRef,
+  EmptyAnswer,
+  PurgeTopic,
+  RestoreTopic,
+} from '../commands.ts';
 import type { ClusterImage, StoredTopic } from '../image.ts';
 import type { MetadataRecord } from '../records.ts';
-import { checkNotReserved } from './topic-commands.ts';
+import { checkTopicNameNotReserved } from './topic-commands.ts';
 import { checkTopicName } from './topic-names.ts';
-import { checkAllowed } from './topic-state.ts';
+import { checkTopicStateAllows } from './topic-state.ts';
 
 export function decideRestoreTopic(
   image: ClusterImage,
   command: RestoreTopic,
-): Decision<EmptyAnswer> {
+): ControllerDecision<EmptyAnswer> {
   const { topicId, name } = command;
   checkTopicName(name);
-  checkNotReserved(name);
+  checkTopicNameNotReserved(name);
   const namesake = image.topicsByName.get(name);
   if (namesake?.id === topicId) return decisionOf([]);
   const topic = hiddenTopic(image, command);
-  if (name !== topic.deletion?.name) checkAllowed(image, topicId, 'alter', 'rename it');
+  if (name !== topic.deletion?.name) checkTopicStateAllows(image, topicId, 'alter', 'rename it');
   if (namesake !== undefined) {
     const message = `topic "${name}" already exists: restore under another name, or delete that topic first`;
     throw new ApiError('TOPIC_ALREADY_EXISTS', message);
@@ -46,12 +52,15 @@ export function topicRestorationRecords(
   return [{ kind: 'topicRestoration', topicId, name, afterEpochs }, ...elections];
 }
 
-export function decidePurgeTopic(image: ClusterImage, command: PurgeTopic): Decision<EmptyAnswer> {
+export function decidePurgeTopic(
+  image: ClusterImage,
+  command: PurgeTopic,
+): ControllerDecision<EmptyAnswer> {
   if (image.deletedTopics.has(command.topicId)) return decisionOf([]);
   return decisionOf([{ kind: 'topicRemoval', topicId: hiddenTopic(image, command).id }]);
 }
 
-function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: DeletionRef): StoredTopic {
+function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: TopicDeletionRef): StoredTopic {
   const topic = image.hiddenTopics.get(topicId);
   if (topic?.deletion.deletedMs === deletedMs) return topic;
   const outcome = image.storedTopics.has(topicId) ? 'restored' : 'purged';

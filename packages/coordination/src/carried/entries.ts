@@ -4,26 +4,26 @@
  * added but not changed.
  */
 import type {
-  BatchProducer,
-  Offsets,
-  OutboxEntry,
-  Progress,
+  MqttOutboxProducer,
+  MqttPartitionOffsets,
+  MqttOutboxEntry,
+  MqttDeliveryProgress,
   RetainedMessage,
-  StoredClient,
+  StoredMqttClient,
   StoredSubscription,
 } from '../mqtt/session-calls.ts';
-import { unpackRow } from '../mqtt/table.ts';
+import { unpackMqttStateRow } from '../mqtt/table.ts';
 import type { StoredSchedule } from '../schedules/stored-schedule.ts';
-import type { Steps } from '../shard.ts';
-import type { DeadLetterBatch, StoredWindow } from '../shares/share-calls.ts';
+import type { CoordinatorRecordSteps } from '../shard.ts';
+import type { DeadLetterBatch, StoredJobWindow } from '../shares/share-calls.ts';
 
-export const SESSIONS_TOPIC = '__relevo_mqtt_sessions';
+export const MQTT_SESSIONS_TOPIC = '__relevo_mqtt_sessions';
 export const RETAINED_TOPIC = '__relevo_mqtt_retained';
-export const KEYS_TOPIC = '__relevo_idempotency';
+export const IDEMPOTENCY_KEYS_TOPIC = '__relevo_idempotency';
 /** Labels queues that read several mirrored topics, one of which has already failed over to this cluster. */
-export const MOVED_QUEUES = 'these queues have moved with an earlier part';
+export const MOVED_QUEUES_LABEL = 'these queues have moved with an earlier part';
 /** Labels producers to fence, because truncating a mirrored topic would discard their pending offset commits. */
-export const TRUNCATED_PRODUCERS = 'these producers must be fenced first';
+export const UNFENCED_PRODUCERS_LABEL = 'these producers must be fenced first';
 
 interface Fields {
   /** A warning for the operator about state of the source cluster that the mirror cannot copy. */
@@ -40,7 +40,7 @@ interface Fields {
     group: string;
     topicId: string;
     partition: number;
-    window: StoredWindow;
+    window: StoredJobWindow;
     /** Where the queue's delayed jobs and job results are stored. Missing if only its start offset was mirrored. */
     store?: { storeId: string; topicPartitions: number; lastDelayPage: number };
     deadLetters?: DeadLetterBatch | undefined;
@@ -50,13 +50,13 @@ interface Fields {
   note: { storeId: string; offset: number; kind: number; bytes: Uint8Array };
   settings: { group: string; settings: [string, string][]; owner: string };
   schedule: StoredSchedule;
-  client: MqttRow & StoredClient;
+  client: MqttRow & StoredMqttClient;
   subscriptions: MqttRow & { subscriptions: readonly StoredSubscription[] };
-  progress: MqttRow & { progress: Progress };
-  outbox: MqttRow & OutboxEntry;
-  batch: MqttRow & BatchProducer & { count: number };
+  progress: MqttRow & { progress: MqttDeliveryProgress };
+  outbox: MqttRow & MqttOutboxEntry;
+  batch: MqttRow & MqttOutboxProducer & { count: number };
   message: MqttRow & RetainedMessage;
-  topic: MqttRow & { ends: Offsets };
+  topic: MqttRow & { ends: MqttPartitionOffsets };
   position: MqttRow & { offset: number };
 }
 
@@ -66,23 +66,24 @@ interface MqttRow {
   shard: number;
 }
 
-export type Entry<Type extends keyof Fields = keyof Fields> = {
+export type MirroredStateEntry<Type extends keyof Fields = keyof Fields> = {
   [One in Type]: { readonly type: One } & Readonly<Fields[One]>;
 }[Type];
 
-/** Decodes an entry. The cast is safe, because mirrors store and send only encoded `Entry` values. */
-export const unpackEntry = (bytes: Uint8Array): Entry => unpackRow(bytes) as Entry;
+/** Decodes an entry. The cast is safe, because mirrors store and send only encoded `MirroredStateEntry` values. */
+export const unpackMirroredStateEntry = (bytes: Uint8Array): MirroredStateEntry =>
+  unpackMqttStateRow(bytes) as MirroredStateEntry;
 
-export const ofType = <Type extends Entry['type']>(
-  entries: readonly Entry[],
+export const mirroredEntriesOfType = <Type extends MirroredStateEntry['type']>(
+  entries: readonly MirroredStateEntry[],
   ...types: Type[]
-): Extract<Entry, { type: Type }>[] =>
-  entries.filter((entry): entry is Extract<Entry, { type: Type }> =>
+): Extract<MirroredStateEntry, { type: Type }>[] =>
+  entries.filter((entry): entry is Extract<MirroredStateEntry, { type: Type }> =>
     types.some((type) => entry.type === type),
   );
 
 /** Splits MQTT's key of a partition, `TOPIC_ID/PARTITION`. */
-export function splitPartitionKey(key: string): [topicId: string, partition: number] {
+export function splitMqttPartitionKey(key: string): [topicId: string, partition: number] {
   const slash = key.lastIndexOf('/');
   return [key.slice(0, slash), Number(key.slice(slash + 1))];
 }
@@ -102,13 +103,13 @@ export interface ImportedTopic {
  * A request that a coordinator import state, such as group offsets, that a mirror has copied from
  * its source cluster. It is idempotent, even if another attempt is running or stopped halfway.
  */
-export interface StateImport {
+export interface MirroredStateImport {
   readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
   /** The mirrored topics whose offsets, queues and sessions are imported, by their topic id in this cluster. */
   readonly topics: ReadonlyMap<string, ImportedTopic>;
   /** All topics that the mirror has copied into this cluster, keyed by their topic id in the source cluster. */
   readonly copies: ReadonlyMap<string, ImportedTopic>;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly MirroredStateEntry[];
   /** If true, the import changes no group offsets if it would have to discard an open transaction's offset commit. */
   readonly sparesTransactions: boolean;
   readonly wallMs: number;
@@ -121,17 +122,17 @@ export interface StateImport {
 
 /** Returns the local mirror of the source cluster's topic `sourceId`, if its state is being imported now. */
 export const localMirrorOf = (
-  { topics, copies }: StateImport,
+  { topics, copies }: MirroredStateImport,
   sourceId: string,
 ): ImportedTopic | undefined => topics.get(copies.get(sourceId)?.topicId ?? '');
 
-export const truncatesLogs = ({ phase }: StateImport): boolean =>
+export const stateImportTruncatesLogs = ({ phase }: MirroredStateImport): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
 /** A coordinator that can take over state that a mirror has copied from another cluster. */
-export interface StateImporter {
-  importState(adoption: StateImport): Steps;
+export interface MirroredStateImporter {
+  importState(adoption: MirroredStateImport): CoordinatorRecordSteps;
 }
 
-export const BEYOND_TRUNCATION =
+export const GROUPS_PAST_TRUNCATION_LABEL =
   'these groups have read records at this site that are now removed, so check what they have made of them';

@@ -12,9 +12,9 @@ import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  recordType,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  coordinatorRecordType,
 } from '@relevo/kafka-protocol/coordinator-record';
 import {
   offsetCommitRecord,
@@ -25,18 +25,21 @@ import {
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import { scheduleIdInKey } from '../schedules/stored-schedule.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import { WINDOW_TYPES } from '../shares/share-states.ts';
+import { SHARE_STATE_RECORD_TYPES } from '../shares/share-states.ts';
 import { TRANSACTION_STATES } from '../transactions/transaction.ts';
 
 /** The internal topics that a mirror must read to fail over to one consistent point in time. */
-export const MOMENT_TOPICS: readonly string[] = [
+export const CONSISTENT_FAILOVER_TOPICS: readonly string[] = [
   GROUPS_TOPIC,
   TRANSACTIONS_TOPIC,
   SHARE_STATE_TOPIC,
 ];
 
 /** The internal topics that a mirror can read in redacted form. */
-export const MASKABLE_TOPICS: readonly string[] = [...MOMENT_TOPICS, SCHEDULES_TOPIC];
+export const REDACTABLE_INTERNAL_TOPICS: readonly string[] = [
+  ...CONSISTENT_FAILOVER_TOPICS,
+  SCHEDULES_TOPIC,
+];
 
 const [HIDDEN, DECISION] = [0x7fff, 0x7ffe];
 
@@ -52,8 +55,9 @@ export function redactRecord(mask: RedactionMask, topic: string, record: Coordin
   if (isShown(mask, topic, record)) return;
   const { key, value } = record;
   const isTransaction =
-    topic === TRANSACTIONS_TOPIC && recordType(key) === transactionLogRecord.type;
-  const logged = isTransaction && value && decodeRecordValue(transactionLogRecord, value);
+    topic === TRANSACTIONS_TOPIC && coordinatorRecordType(key) === transactionLogRecord.type;
+  const logged =
+    isTransaction && value && decodeCoordinatorRecordValue(transactionLogRecord, value);
   viewOf(key.fill(0)).setInt16(0, logged ? DECISION : HIDDEN);
   value?.fill(0);
   if (!logged) return;
@@ -66,7 +70,7 @@ export function replayTransactionDecision(
   committing: Set<number>,
   { key, value }: CoordinatorRecord,
 ): void {
-  if (value === null || recordType(key) !== DECISION) return;
+  if (value === null || coordinatorRecordType(key) !== DECISION) return;
   const producerId = Number(viewOf(value).getBigInt64(0));
   if (value[8] === 1) committing.add(producerId);
   else committing.delete(producerId);
@@ -74,23 +78,25 @@ export function replayTransactionDecision(
 
 function isShown(mask: RedactionMask, topic: string, { key, value }: CoordinatorRecord): boolean {
   if (topic === SCHEDULES_TOPIC) return mask.showsSchedules(scheduleIdInKey(key)?.topicId ?? '');
-  const type = recordType(key);
+  const type = coordinatorRecordType(key);
   if (topic === GROUPS_TOPIC && type === offsetCommitRecord.type) {
-    const offset = decodeRecordKey(offsetCommitRecord, key);
+    const offset = decodeCoordinatorRecordKey(offsetCommitRecord, key);
     return mask.showsOffset(offset.group, offset.topic);
   }
   if (topic !== SHARE_STATE_TOPIC) return false;
-  if (WINDOW_TYPES.includes(type)) {
-    const { groupId, topicId } = decodeRecordKey(shareSnapshotRecord, key);
+  if (SHARE_STATE_RECORD_TYPES.includes(type)) {
+    const { groupId, topicId } = decodeCoordinatorRecordKey(shareSnapshotRecord, key);
     return mask.showsQueue(groupId, topicId);
   }
   // A mirror may see all tombstones of delayed jobs and job results. They contain only ids and
   // numbers, and their queue may be deleted, which leaves nothing to check ACLs against.
   const showsStore = ({ storeId }: { storeId: string }): boolean =>
     value === null || mask.stores.has(storeId);
-  if (type === shareJobNoteRecord.type) return showsStore(decodeRecordKey(shareJobNoteRecord, key));
+  if (type === shareJobNoteRecord.type)
+    return showsStore(decodeCoordinatorRecordKey(shareJobNoteRecord, key));
   return (
-    type === shareDelayPageRecord.type && showsStore(decodeRecordKey(shareDelayPageRecord, key))
+    type === shareDelayPageRecord.type &&
+    showsStore(decodeCoordinatorRecordKey(shareDelayPageRecord, key))
   );
 }
 

@@ -4,7 +4,10 @@ import { ZERO_UUID } from '@relevo/base/ids';
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
-import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  decodeCoordinatorRecordKey,
+  coordinatorRecordType,
+} from '@relevo/kafka-protocol/coordinator-record';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import {
@@ -13,40 +16,48 @@ import {
   shareJobNoteRecord,
   shareSnapshotRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
-import { NEVER_MS, decodeOffset } from '../groups/offset-codec.ts';
-import { PendingOffsets } from '../groups/pending-offsets.ts';
-import { unpackRow } from '../mqtt/table.ts';
+import { NEVER_MS, decodeCommittedOffset } from '../groups/offset-codec.ts';
+import { PendingTransactionalOffsets } from '../groups/pending-offsets.ts';
+import { unpackMqttStateRow } from '../mqtt/table.ts';
 import { scheduleIdInKey } from '../schedules/stored-schedule.ts';
-import type { CoordinatorRecord, ReplayedAt, Shard } from '../shard.ts';
+import type { CoordinatorRecord, ReplayedRecordPosition, CoordinatorStateShard } from '../shard.ts';
 import type { SharePartitionId } from '../shares/share-calls.ts';
-import { ShareStates, WINDOW_TYPES, storedWindow, valueIn } from '../shares/share-states.ts';
+import {
+  ShareStates,
+  SHARE_STATE_RECORD_TYPES,
+  storedJobWindowOf,
+  decodeShareRecordValue,
+} from '../shares/share-states.ts';
 import { TransactionTable } from '../transactions/transaction-table.ts';
-import { RETAINED_TOPIC, SESSIONS_TOPIC } from './entries.ts';
-import type { Entry } from './entries.ts';
+import { RETAINED_TOPIC, MQTT_SESSIONS_TOPIC } from './entries.ts';
+import type { MirroredStateEntry } from './entries.ts';
 import { replayTransactionDecision } from './masks.ts';
-import { SelectedRows } from './selected-rows.ts';
+import { MirroredStateRows } from './selected-rows.ts';
 
 const REMOVALS_MAX = 100_000;
 
-export type LogReader = Pick<Shard<never, unknown, unknown>, 'replay' | 'replayMarker'>;
+export type CoordinatorLogReplayer = Pick<
+  CoordinatorStateShard<never, unknown, unknown>,
+  'replay' | 'replayMarker'
+>;
 
 interface SelectedTopic {
   readonly id: string;
   readonly storageName: string;
 }
 
-export const offsetKey = (topicId: string, partition: number, group: string): string =>
+export const groupOffsetKey = (topicId: string, partition: number, group: string): string =>
   `${topicId} ${partition} ${group}`;
 
 export class MirroredStateBuilder {
   /** For each group offset that the source cluster has deleted, the time from its last commit to its deletion. */
   readonly idleMs: Map<string, number> = new Map();
   readonly #selectsGroup: (group: string) => boolean;
-  readonly #rows = new SelectedRows();
+  readonly #rows = new MirroredStateRows();
   readonly #transactions = new TransactionTable();
   /** The ids of the source cluster's producers in PrepareCommit, as read from redacted transaction records. */
   readonly #decided = new Set<number>();
-  readonly #pending: PendingOffsets[] = [];
+  readonly #pending: PendingTransactionalOffsets[] = [];
   /** The committed offsets by the storage name of their topic, and then by partition and group. */
   readonly #offsets = new Map<string, Map<string, OffsetCommitKey & OffsetCommitValue>>();
   readonly #shares = new ShareStates();
@@ -71,7 +82,7 @@ export class MirroredStateBuilder {
   }
 
   /** Creates the reader for one partition (`shard`) of an internal topic. Undefined if mirrors ignore that topic. */
-  readerOf(topic: string, shard: number): LogReader | undefined {
+  readerOf(topic: string, shard: number): CoordinatorLogReplayer | undefined {
     if (topic === TRANSACTIONS_TOPIC)
       return {
         replay: (record) => {
@@ -80,11 +91,11 @@ export class MirroredStateBuilder {
         },
       };
     if (topic === SHARE_STATE_TOPIC) return { replay: (record) => this.#replayShare(record) };
-    if (topic === SESSIONS_TOPIC || topic === RETAINED_TOPIC)
+    if (topic === MQTT_SESSIONS_TOPIC || topic === RETAINED_TOPIC)
       return { replay: (record) => this.#replayMqtt(record, shard) };
     if (topic === SCHEDULES_TOPIC) return { replay: (record) => this.#replaySchedule(record) };
     if (topic !== GROUPS_TOPIC) return undefined;
-    const pending = new PendingOffsets();
+    const pending = new PendingTransactionalOffsets();
     this.#pending.push(pending);
     return {
       replay: (record, at) => this.#replayOffset(pending, record, at),
@@ -104,7 +115,7 @@ export class MirroredStateBuilder {
   /** Yields the mirrored state that has changed since the last call. `facts` are extra entries to include. */
   *changes(
     topics: readonly SelectedTopic[],
-    facts: ReadonlyMap<string, Entry>,
+    facts: ReadonlyMap<string, MirroredStateEntry>,
   ): Generator<[string, Uint8Array | null]> {
     const before = this.#ids;
     this.#ids = new Map(topics.map(({ storageName, id }) => [storageName, id]));
@@ -124,11 +135,15 @@ export class MirroredStateBuilder {
     yield* this.#rows.changes(owners);
   }
 
-  #replayOffset(pending: PendingOffsets, record: CoordinatorRecord, at: ReplayedAt): void {
-    if (recordType(record.key) !== offsetCommitRecord.type) return;
-    const key = decodeRecordKey(offsetCommitRecord, record.key);
+  #replayOffset(
+    pending: PendingTransactionalOffsets,
+    record: CoordinatorRecord,
+    at: ReplayedRecordPosition,
+  ): void {
+    if (coordinatorRecordType(record.key) !== offsetCommitRecord.type) return;
+    const key = decodeCoordinatorRecordKey(offsetCommitRecord, record.key);
     if (!this.#selectsGroup(key.group)) return;
-    const value = valueIn(offsetCommitRecord, record);
+    const value = decodeShareRecordValue(offsetCommitRecord, record);
     if (at.producerId >= 0 && value) return pending.add({ producerId: at.producerId, key, value });
     pending.drop(key);
     const last = value ? undefined : this.#offsets.get(key.topic)?.get(nameOf(key));
@@ -136,12 +151,12 @@ export class MirroredStateBuilder {
     if (last === undefined || last.expireTimestamp >= 0) return;
     if (this.idleMs.size >= REMOVALS_MAX) this.idleMs.clear();
     this.idleMs.set(
-      offsetKey(last.topicId, key.partition, key.group),
+      groupOffsetKey(last.topicId, key.partition, key.group),
       at.timestampMs - last.commitTimestamp,
     );
   }
 
-  #end(pending: PendingOffsets, producerId: number, result: 'commit' | 'abort'): void {
+  #end(pending: PendingTransactionalOffsets, producerId: number, result: 'commit' | 'abort'): void {
     for (const { key, value } of pending.end(producerId, result)) this.#setOffset(key, value);
   }
 
@@ -155,12 +170,12 @@ export class MirroredStateBuilder {
     if (known.size === 0) this.#offsets.delete(topic);
     const topicId = this.#ids.get(topic) ?? '';
     const { offset = -1, metadata = '', topicId: committedId = '' } = value ?? {};
-    this.idleMs.delete(offsetKey(committedId, partition, group));
+    this.idleMs.delete(groupOffsetKey(committedId, partition, group));
     // Ignore an offset that was committed for an earlier topic of the same name. Commits from old
     // clients have no topic id, so they are always accepted.
     const counts = offset >= 0 && (committedId === topicId || committedId === ZERO_UUID);
-    const isPermanent = value !== undefined && decodeOffset(value).expiresMs === NEVER_MS;
-    const entry: Entry = {
+    const isPermanent = value !== undefined && decodeCommittedOffset(value).expiresMs === NEVER_MS;
+    const entry: MirroredStateEntry = {
       type: 'offset',
       group,
       topicId,
@@ -173,24 +188,28 @@ export class MirroredStateBuilder {
   }
 
   #replayShare(record: CoordinatorRecord): void {
-    const [type, bytes] = [recordType(record.key), record.value];
+    const [type, bytes] = [coordinatorRecordType(record.key), record.value];
     if (type === shareDelayPageRecord.type) {
-      const key = decodeRecordKey(shareDelayPageRecord, record.key);
-      const entry: Entry | null = bytes && { type: 'page', ...key, bytes };
+      const key = decodeCoordinatorRecordKey(shareDelayPageRecord, record.key);
+      const entry: MirroredStateEntry | null = bytes && { type: 'page', ...key, bytes };
       this.#rows.set(`store/${key.storeId}`, `${key.page}`, entry);
     } else if (type === shareJobNoteRecord.type) {
-      const key = decodeRecordKey(shareJobNoteRecord, record.key);
-      const entry: Entry | null = bytes && { type: 'note', ...key, bytes };
+      const key = decodeCoordinatorRecordKey(shareJobNoteRecord, record.key);
+      const entry: MirroredStateEntry | null = bytes && { type: 'note', ...key, bytes };
       this.#rows.set(`store/${key.storeId}`, `${key.offset} ${key.kind}`, entry);
-    } else if (WINDOW_TYPES.includes(type)) {
+    } else if (SHARE_STATE_RECORD_TYPES.includes(type)) {
       const {
         groupId: group,
         topicId,
         partition,
-      } = decodeRecordKey(shareSnapshotRecord, record.key);
+      } = decodeCoordinatorRecordKey(shareSnapshotRecord, record.key);
       if (!this.#selectsGroup(group)) return;
       this.#shares.replay(record);
-      this.#changedShares.set(offsetKey(topicId, partition, group), { group, topicId, partition });
+      this.#changedShares.set(groupOffsetKey(topicId, partition, group), {
+        group,
+        topicId,
+        partition,
+      });
     }
   }
 
@@ -198,10 +217,10 @@ export class MirroredStateBuilder {
     const state = this.#shares.find(id);
     if (state === undefined) return this.#rows.set(id.topicId, nameOf(id), null);
     const { storeId, topicPartitions, lastDelayPage, deadLetters } = state.writer;
-    const entry: Entry = {
+    const entry: MirroredStateEntry = {
       type: 'queue',
       ...id,
-      window: storedWindow(state),
+      window: storedJobWindowOf(state),
       store: { storeId, topicPartitions, lastDelayPage },
       deadLetters: deadLetters[0],
     };
@@ -212,7 +231,8 @@ export class MirroredStateBuilder {
     const id = scheduleIdInKey(key);
     if (id === undefined) return;
     // The cast is safe, because the entry has the same fields as the stored row.
-    const entry = value && ({ ...unpackRow(value), type: 'schedule' } as Entry);
+    const entry =
+      value && ({ ...unpackMqttStateRow(value), type: 'schedule' } as MirroredStateEntry);
     this.#rows.set(id.topicId, `schedule ${id.name}`, entry);
   }
 
@@ -223,8 +243,9 @@ export class MirroredStateBuilder {
     // MQTT will messages are not mirrored: they belong to connections, which end at a failover.
     if (type === 'will') return;
     if (type === 'topic') this.#mqttTopics.add(rowId);
-    // The cast is safe, because each MQTT `Entry` type has the same fields as the stored row.
-    const entry = value && ({ ...unpackRow(value), type, rowId, shard } as Entry);
+    // The cast is safe, because each MQTT `MirroredStateEntry` type has the same fields as the stored row.
+    const entry =
+      value && ({ ...unpackMqttStateRow(value), type, rowId, shard } as MirroredStateEntry);
     const hasNoSession =
       entry?.type === 'client' && (entry.state === 'ended' || entry.expirySeconds === 0);
     this.#rows.set('mqtt', `${shard} ${name}`, hasNoSession ? null : entry);

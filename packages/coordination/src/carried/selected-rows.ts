@@ -3,17 +3,17 @@
  * cluster. It outputs only the state of the topics that are being mirrored. The rest stays in
  * memory, so that another topic can be mirrored later without reading the source again.
  */
-import { packRow } from '../mqtt/table.ts';
-import type { Row } from '../mqtt/table.ts';
+import { packMqttStateRow } from '../mqtt/table.ts';
+import type { MqttStateRow } from '../mqtt/table.ts';
 
-export class SelectedRows {
+export class MirroredStateRows {
   readonly #rows = new Map<string, Map<string, Uint8Array>>();
   readonly #selected = new Set<string>();
   readonly #changed = new Map<string, Uint8Array | null>();
 
-  set(owner: string, name: string, row: Row | null): void {
+  set(owner: string, name: string, row: MqttStateRow | null): void {
     const rows = this.#rows.get(owner) ?? new Map<string, Uint8Array>();
-    const value = row && packRow(row);
+    const value = row && packMqttStateRow(row);
     if (value === null) rows.delete(name);
     else rows.set(name, value);
     if (rows.size === 0) this.#rows.delete(owner);
@@ -21,7 +21,7 @@ export class SelectedRows {
     if (this.#selected.has(owner)) this.#changed.set(`${owner} ${name}`, value);
   }
 
-  replace(owner: string, rows: ReadonlyMap<string, Row>): void {
+  replace(owner: string, rows: ReadonlyMap<string, MqttStateRow>): void {
     for (const name of this.#rows.get(owner)?.keys() ?? []) this.set(owner, name, null);
     for (const [name, row] of rows) this.set(owner, name, row);
   }

@@ -4,11 +4,11 @@
  * before they noticed the new partitions.
  */
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import type { CoordinatorRecord, Now } from '../shard.ts';
-import { recordOf } from '../record-of.ts';
+import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { GroupChange } from './group-change.ts';
 import { hasPartition } from './partitions.ts';
-import type { NewOwners } from './partitions.ts';
+import type { NewPartitionOwners } from './partitions.ts';
 import { storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
@@ -26,7 +26,7 @@ export type PartitionCounts = ReadonlyMap<string, number>;
 /** Returns records that commit offset 0 for partitions that were added to a topic that the group already reads. */
 export function commitsForAddedPartitions(
   { before, now }: GroupChange,
-  moved: NewOwners,
+  moved: NewPartitionOwners,
   { topics, hasOffset }: AddedPartitionsDeps,
 ): CoordinatorRecord[] {
   const { id: group, history, targets } = before;
@@ -56,7 +56,7 @@ export function commitsForAddedPartitions(
 export function commitsForGrownTopics(
   group: string,
   before: PartitionCounts,
-  now: Now,
+  now: CoordinatorTime,
   { topics, hasOffset }: AddedPartitionsDeps,
 ): CoordinatorRecord[] {
   const records: CoordinatorRecord[] = [];
@@ -85,9 +85,9 @@ export function countPartitionsOf(names: Iterable<string>, topics: TopicCatalog)
 const startOf = (
   key: { readonly group: string; readonly topic: string; readonly partition: number },
   topicId: string,
-  now: Now,
+  now: CoordinatorTime,
 ): CoordinatorRecord =>
-  recordOf(offsetCommitRecord, key, {
+  encodeCoordinatorRecord(offsetCommitRecord, key, {
     offset: 0,
     leaderEpoch: -1,
     metadata: '',

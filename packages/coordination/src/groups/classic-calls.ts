@@ -7,7 +7,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { Caller, ClaimedMembership } from './callers.ts';
 
 /** An assignment strategy that a member offers in JoinGroup, such as `range`, with its encoded subscription. */
-export interface ClassicProtocol {
+export interface ClassicAssignmentStrategy {
   readonly name: string;
   readonly metadata: Uint8Array;
 }
@@ -25,7 +25,7 @@ export interface JoinGroup {
   /** The kind of client, such as `consumer` or `connect`. */
   readonly protocolType: string;
   /** The protocols that the member supports, in order of preference. */
-  readonly protocols: readonly ClassicProtocol[];
+  readonly protocols: readonly ClassicAssignmentStrategy[];
   readonly reason: string;
   /** Whether the client understands MEMBER_ID_REQUIRED, and rejoins with the given id (JoinGroup version 4+). */
   readonly acceptsMemberId: boolean;
@@ -54,7 +54,7 @@ export interface JoinedMember {
 }
 
 /** A SyncGroup request. It is answered when the group leader has sent the assignment. */
-export interface SyncGroup extends ClassicSender {
+export interface SyncGroup extends ClassicGroupSender {
   /** SyncGroup requests before version 5 have neither the protocol type nor the protocol. */
   readonly protocolType: string | undefined;
   readonly protocol: string | undefined;
@@ -74,7 +74,7 @@ export interface SyncGroupAnswer {
 }
 
 /** Identifies the sender of a request to a classic group. `memberEpoch` holds the generation id. */
-export type ClassicSender = ClaimedMembership;
+export type ClassicGroupSender = ClaimedMembership;
 
 export interface LeaveGroup {
   readonly group: string;
@@ -88,16 +88,16 @@ export interface LeavingMember {
   readonly reason: string;
 }
 
-export interface LeftMember {
+export interface LeaveGroupMemberResult {
   readonly memberId: string;
   readonly instanceId: string | undefined;
   /** The error code for this member in the LeaveGroup response; `NONE` on success. */
   readonly code: ErrorCode;
 }
 
-export interface ClassicCalls {
+export interface ClassicGroupCalls {
   readonly joinGroup: [JoinGroup, JoinGroupAnswer];
   readonly syncGroup: [SyncGroup, SyncGroupAnswer];
-  readonly classicHeartbeat: [ClassicSender, undefined];
-  readonly leaveGroup: [LeaveGroup, readonly LeftMember[]];
+  readonly classicHeartbeat: [ClassicGroupSender, undefined];
+  readonly leaveGroup: [LeaveGroup, readonly LeaveGroupMemberResult[]];
 }

@@ -1,16 +1,20 @@
 /** Validates the requests of classic group members. The rules and error codes are Kafka's. */
 import { ApiError } from '@relevo/base/errors';
-import type { ClassicSender, JoinGroup } from './classic-calls.ts';
+import type { ClassicGroupSender, JoinGroup } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { GROUP_BYTES_MAX } from './classic-records.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { NAME_MAX, checkGroupId, checkLength } from './heartbeat-checks.ts';
+import {
+  GROUP_IDENTIFIER_LENGTH_MAX,
+  checkGroupId,
+  checkGroupIdentifierLength,
+} from './heartbeat-checks.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 /** The most member ids that a group may have issued without their members having joined yet. */
 const PENDING_IDS_MAX = 10_000;
 
-export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
+export function checkJoinGroupRequest(request: JoinGroup, settings: GroupSettings): void {
   checkGroupId(request.group);
   const { sessionTimeoutMs, rebalanceTimeoutMs } = request;
   const { classicMinSessionTimeoutMs: min, classicMaxSessionTimeoutMs: max } = settings;
@@ -27,11 +31,13 @@ export function checkJoin(request: JoinGroup, settings: GroupSettings): void {
     throw invalid(`the rebalance timeout must be at most ${INT32_MAX} ms`);
   }
   const names = [request.memberId, request.instanceId, request.caller.clientId];
-  if (names.some((name) => name !== undefined && name.length > 2 * NAME_MAX)) {
-    throw invalid(`member, instance and client ids have at most ${2 * NAME_MAX} characters`);
+  if (names.some((name) => name !== undefined && name.length > 2 * GROUP_IDENTIFIER_LENGTH_MAX)) {
+    throw invalid(
+      `member, instance and client ids have at most ${2 * GROUP_IDENTIFIER_LENGTH_MAX} characters`,
+    );
   }
-  checkLength(request.protocolType, 'protocol type');
-  for (const { name } of request.protocols) checkLength(name, 'protocol name');
+  checkGroupIdentifierLength(request.protocolType, 'protocol type');
+  for (const { name } of request.protocols) checkGroupIdentifierLength(name, 'protocol name');
 }
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
@@ -40,7 +46,11 @@ const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', m
  * Whether the member may join without exceeding `group.max.size`. During a rebalance, only the
  * members that have already rejoined count towards that limit.
  */
-export function hasRoom(group: ClassicGroup, memberId: string, membersMax: number): boolean {
+export function groupHasRoomForMember(
+  group: ClassicGroup,
+  memberId: string,
+  membersMax: number,
+): boolean {
   const member = group.members.get(memberId);
   if (memberId === '' && group.pendingIds.size >= PENDING_IDS_MAX) return false;
   if (group.state === 'PreparingRebalance') {
@@ -50,7 +60,7 @@ export function hasRoom(group: ClassicGroup, memberId: string, membersMax: numbe
 }
 
 /** Finds a member. Throws UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has its instance id. */
-export function memberOf(
+export function requireClassicMember(
   group: ClassicGroup,
   memberId: string,
   instanceId: string | undefined,
@@ -77,22 +87,22 @@ export const unknownClassicMember = (group: string, memberId: string): ApiError 
       : `group "${group}" has no member ${memberId}; it may have been removed: join again without an id`,
   );
 
-export const tooLarge = (groupId: string, bytes: number): ApiError =>
+export const groupTooLargeError = (groupId: string, bytes: number): ApiError =>
   new ApiError(
     'UNKNOWN_SERVER_ERROR',
     `the members of group "${groupId}" and their assignments take ${bytes} bytes; up to ${GROUP_BYTES_MAX} can be stored: use fewer members or topics`,
   );
 
-export const illegalGeneration = (group: ClassicGroup, claim: ClassicSender): ApiError =>
+export const illegalGeneration = (group: ClassicGroup, claim: ClassicGroupSender): ApiError =>
   new ApiError(
     'ILLEGAL_GENERATION',
     `group "${group.id}" is in generation ${group.generation}, not ${claim.memberEpoch}; join again`,
   );
 
-export const rebalancing = (group: ClassicGroup): ApiError =>
+export const rebalanceInProgressError = (group: ClassicGroup): ApiError =>
   new ApiError('REBALANCE_IN_PROGRESS', `group "${group.id}" is rebalancing; join again`);
 
-export const inconsistentProtocol = (
+export const inconsistentGroupProtocolError = (
   group: ClassicGroup,
   { protocolType, protocols }: Pick<JoinGroup, 'protocolType' | 'protocols'>,
 ): ApiError => {

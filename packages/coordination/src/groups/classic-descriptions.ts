@@ -8,15 +8,15 @@ import type {
   GroupDescription,
   GroupSummary,
   MemberDescription,
-  PartitionDescription,
+  GroupPartitionDescription,
   TopicPartitions,
 } from './group-calls.ts';
 import type { MemberSessions } from './member-sessions.ts';
 import { listPartitions } from './partitions.ts';
-import { partitionsByName } from './classic-upgrade.ts';
+import { resolveNamedPartitions } from './classic-upgrade.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-export const classicSummary = (group: ClassicGroup): GroupSummary => ({
+export const classicGroupSummary = (group: ClassicGroup): GroupSummary => ({
   group: group.id,
   type: 'classic',
   state: group.state,
@@ -30,7 +30,7 @@ export function describeClassicGroup(
   sessions: MemberSessions,
   nowMs: number,
   topics: TopicCatalog,
-  offsets: readonly PartitionDescription[],
+  offsets: readonly GroupPartitionDescription[],
 ): GroupDescription {
   const members = [...group.members.values()].map((member) =>
     describeMember(group, member, sessions.silentMs(group.id, member.id, nowMs), topics),
@@ -55,7 +55,7 @@ export function describeClassicGroup(
     }
   }
   return {
-    ...classicSummary(group),
+    ...classicGroupSummary(group),
     epoch: group.generation,
     assignor: group.protocol ?? '',
     members,
@@ -142,11 +142,11 @@ const ownedBefore = (
 function readable(
   { protocolType }: ClassicGroup,
   topics: TopicCatalog,
-  read: () => Parameters<typeof partitionsByName>[0],
+  read: () => Parameters<typeof resolveNamedPartitions>[0],
 ): readonly TopicPartitions[] {
   if (protocolType !== CONSUMER_PROTOCOL) return [];
   try {
-    return listPartitions(partitionsByName(read(), topics), topics);
+    return listPartitions(resolveNamedPartitions(read(), topics), topics);
   } catch (error) {
     if (error instanceof MalformedMessage) return [];
     throw error;

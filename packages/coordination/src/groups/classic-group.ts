@@ -18,13 +18,13 @@ import { decodeSubscribedTopics } from '@relevo/kafka-protocol/consumer-protocol
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { CallId } from '../shard.ts';
 import type { PartitionCounts } from './added-partitions.ts';
-import type { ClassicProtocol } from './classic-calls.ts';
-import { ClassicHistory } from './classic-history.ts';
+import type { ClassicAssignmentStrategy } from './classic-calls.ts';
+import { ClassicRebalanceHistory } from './classic-history.ts';
 import type { Caller } from './callers.ts';
 
-export type ClassicState = 'Empty' | 'PreparingRebalance' | 'CompletingRebalance' | 'Stable';
+export type ClassicGroupState = 'Empty' | 'PreparingRebalance' | 'CompletingRebalance' | 'Stable';
 
-const NEXT: Readonly<Record<ClassicState, readonly ClassicState[]>> = {
+const NEXT: Readonly<Record<ClassicGroupState, readonly ClassicGroupState[]>> = {
   Empty: ['PreparingRebalance'],
   PreparingRebalance: ['CompletingRebalance', 'Empty'],
   CompletingRebalance: ['Stable', 'PreparingRebalance'],
@@ -41,7 +41,7 @@ export interface ClassicMember {
   readonly caller: Caller;
   sessionTimeoutMs: number;
   rebalanceTimeoutMs: number;
-  protocols: readonly ClassicProtocol[];
+  protocols: readonly ClassicAssignmentStrategy[];
   assignment: Uint8Array;
   /** The member's pending JoinGroup call, which waits for the other members to join. */
   joinCall: CallId | undefined;
@@ -56,7 +56,7 @@ export interface ClassicMember {
 
 export class ClassicGroup {
   readonly id: string;
-  #state: ClassicState = 'Empty';
+  #state: ClassicGroupState = 'Empty';
   /** Wall time of the last change of the state; -1: unknown. */
   stateSinceMs = -1;
   generation = 0;
@@ -75,7 +75,7 @@ export class ClassicGroup {
   subscribedTopics: ReadonlySet<string> | undefined;
   /** How many partitions the subscribed topics had at the last assignment. */
   partitionCounts: PartitionCounts = new Map();
-  readonly history: ClassicHistory = new ClassicHistory();
+  readonly history: ClassicRebalanceHistory = new ClassicRebalanceHistory();
   readonly #instances = new Map<string, string>();
   /** How many members support each protocol. */
   readonly #support = new Map<string, number>();
@@ -85,11 +85,11 @@ export class ClassicGroup {
     this.id = id;
   }
 
-  get state(): ClassicState {
+  get state(): ClassicGroupState {
     return this.#state;
   }
 
-  moveTo(next: ClassicState, nowMs: number): void {
+  moveTo(next: ClassicGroupState, nowMs: number): void {
     assert(NEXT[this.#state].includes(next), 'the group cannot change its state like that', {
       group: this.id,
       state: this.#state,
@@ -157,7 +157,7 @@ export class ClassicGroup {
     member.joinCall = call;
   }
 
-  setProtocols(member: ClassicMember, protocols: readonly ClassicProtocol[]): void {
+  setProtocols(member: ClassicMember, protocols: readonly ClassicAssignmentStrategy[]): void {
     this.#countSupport(member.protocols, -1);
     member.protocols = protocols;
     this.#countSupport(protocols, 1);
@@ -197,7 +197,7 @@ export class ClassicGroup {
   // protocols
 
   /** True if a member with these protocols could join. */
-  supports(protocolType: string, protocols: readonly ClassicProtocol[]): boolean {
+  supports(protocolType: string, protocols: readonly ClassicAssignmentStrategy[]): boolean {
     if (this.members.size === 0) return protocolType !== '' && protocols.length > 0;
     return protocolType === this.protocolType && protocols.some(({ name }) => this.#isCommon(name));
   }
@@ -220,7 +220,7 @@ export class ClassicGroup {
     return this.#support.get(name) === this.members.size;
   }
 
-  #countSupport(protocols: readonly ClassicProtocol[], change: 1 | -1): void {
+  #countSupport(protocols: readonly ClassicAssignmentStrategy[], change: 1 | -1): void {
     for (const name of new Set(protocols.map((protocol) => protocol.name))) {
       const count = (this.#support.get(name) ?? 0) + change;
       if (count === 0) this.#support.delete(name);
@@ -255,9 +255,9 @@ export class ClassicGroup {
   }
 }
 
-export const sameProtocols = (
-  a: readonly ClassicProtocol[],
-  b: readonly ClassicProtocol[],
+export const sameAssignmentStrategies = (
+  a: readonly ClassicAssignmentStrategy[],
+  b: readonly ClassicAssignmentStrategy[],
 ): boolean =>
   a.length === b.length &&
   a.every(({ name, metadata }, index) => {

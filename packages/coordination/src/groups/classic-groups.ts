@@ -7,12 +7,12 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { CallId, CoordinatorRecord, Now } from '../shard.ts';
+import type { CallId, CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import { countPartitionsOf, commitsForGrownTopics } from './added-partitions.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
 import { copyProtocols, joinAnswer, memberLabelOf, syncAnswer } from './classic-answers.ts';
 import type {
-  ClassicSender,
+  ClassicGroupSender,
   JoinGroup,
   LeaveGroup,
   LeavingMember,
@@ -22,29 +22,29 @@ import type { ClassicMember } from './classic-group.ts';
 import {
   ClassicGroup,
   NO_ASSIGNMENT,
-  sameProtocols,
+  sameAssignmentStrategies,
   subscribedTopicsText,
 } from './classic-group.ts';
 import {
-  hasRoom,
+  groupHasRoomForMember,
   illegalGeneration,
-  inconsistentProtocol,
-  memberOf,
-  rebalancing,
-  tooLarge,
+  inconsistentGroupProtocolError,
+  requireClassicMember,
+  rebalanceInProgressError,
+  groupTooLargeError,
   unknownClassicMember,
 } from './classic-checks.ts';
 import { inferPartitionCounts, partitionOwnersIn } from './classic-descriptions.ts';
 import {
   GROUP_BYTES_MAX,
-  bytesOf,
+  coordinatorRecordsBytes,
   classicGroupDeletion,
   classicGroupRecord,
   readClassicGroup,
 } from './classic-records.ts';
-import type { GroupWait } from './classic-timers.ts';
-import { ClassicTimers } from './classic-timers.ts';
-import { GroupSizes, classicGroupSize } from './group-sizes.ts';
+import type { ClassicRebalanceWait } from './classic-timers.ts';
+import { ClassicRebalanceTimers } from './classic-timers.ts';
+import { GroupHeapSizes, classicGroupHeapSize } from './group-sizes.ts';
 import type { GroupDecisionBuilder } from './group-decision-builder.ts';
 import type { GroupSettings } from './group-settings.ts';
 import type { RemoveMember } from './group-calls.ts';
@@ -69,13 +69,16 @@ interface ClassicGroupsDeps extends AddedPartitionsDeps {
 
 export class ClassicGroups {
   readonly groups: Map<string, ClassicGroup> = new Map();
-  readonly sizes: GroupSizes<ClassicGroup> = new GroupSizes(this.groups, classicGroupSize);
+  readonly sizes: GroupHeapSizes<ClassicGroup> = new GroupHeapSizes(
+    this.groups,
+    classicGroupHeapSize,
+  );
   readonly sessions: MemberSessions;
   readonly #settings: GroupSettings;
   readonly #topics: TopicCatalog;
   readonly #deps: ClassicGroupsDeps;
   readonly #newId: () => string;
-  readonly #timers = new ClassicTimers();
+  readonly #timers = new ClassicRebalanceTimers();
   /** The groups that gained a member during their initial rebalance delay, so that the delay is extended. */
   readonly #withNewMember = new Set<string>();
 
@@ -98,10 +101,10 @@ export class ClassicGroups {
     }
     const group = known ?? new ClassicGroup(request.group);
     if (!group.supports(request.protocolType, request.protocols)) {
-      throw inconsistentProtocol(group, request);
+      throw inconsistentGroupProtocolError(group, request);
     }
     const { classicMaxSize } = this.#settings;
-    if (!hasRoom(group, request.memberId, classicMaxSize)) {
+    if (!groupHasRoomForMember(group, request.memberId, classicMaxSize)) {
       const message = `group "${group.id}" already has the ${classicMaxSize} members that group.max.size allows`;
       turn.refuse(call, new ApiError('GROUP_MAX_SIZE_REACHED', message));
       this.#remove(group, request.memberId, turn);
@@ -150,8 +153,8 @@ export class ClassicGroups {
       this.#add(group, memberId, request, call, turn);
       return;
     }
-    const member = memberOf(group, memberId, instanceId);
-    const isSame = sameProtocols(member.protocols, protocols);
+    const member = requireClassicMember(group, memberId, instanceId);
+    const isSame = sameAssignmentStrategies(member.protocols, protocols);
     const isLeader = group.leaderId === memberId;
     const name = memberLabelOf(member);
     // An unchanged JoinGroup is probably a retry, so repeat the response without a rebalance. The
@@ -210,7 +213,8 @@ export class ClassicGroups {
     call: CallId,
     turn: GroupDecisionBuilder,
   ): void {
-    if (member.joinCall !== undefined) turn.refuse(member.joinCall, rebalancing(group));
+    if (member.joinCall !== undefined)
+      turn.refuse(member.joinCall, rebalanceInProgressError(group));
     group.setProtocols(member, copyProtocols(request));
     member.sessionTimeoutMs = request.sessionTimeoutMs;
     member.rebalanceTimeoutMs = request.rebalanceTimeoutMs ?? request.sessionTimeoutMs;
@@ -269,7 +273,7 @@ export class ClassicGroups {
     if (group.state === 'CompletingRebalance') {
       for (const member of group.members.values()) {
         member.assignment = NO_ASSIGNMENT;
-        this.#answerSync(group, member, rebalancing(group), turn);
+        this.#answerSync(group, member, rebalanceInProgressError(group), turn);
       }
     }
     group.toSync.clear();
@@ -325,15 +329,18 @@ export class ClassicGroups {
 
   sync(request: SyncGroup, call: CallId, turn: GroupDecisionBuilder): void {
     const group = this.#groupOf(request);
-    const member = memberOf(group, request.memberId, request.instanceId);
+    const member = requireClassicMember(group, request.memberId, request.instanceId);
     if (request.memberEpoch !== group.generation) throw illegalGeneration(group, request);
     const { protocolType, protocol } = request;
     const isOther = (asked: string | undefined, used: string | undefined): boolean =>
       asked !== undefined && used !== undefined && asked !== used;
     if (isOther(protocolType, group.protocolType) || isOther(protocol, group.protocol)) {
-      throw inconsistentProtocol(group, { protocolType: protocolType ?? '', protocols: [] });
+      throw inconsistentGroupProtocolError(group, {
+        protocolType: protocolType ?? '',
+        protocols: [],
+      });
     }
-    if (group.state === 'PreparingRebalance') throw rebalancing(group);
+    if (group.state === 'PreparingRebalance') throw rebalanceInProgressError(group);
 
     group.toSync.delete(member.id);
     if (group.toSync.size === 0) this.#timers.stop(group.id);
@@ -341,7 +348,8 @@ export class ClassicGroups {
       turn.answer(call, syncAnswer(group, member));
       return;
     }
-    if (member.syncCall !== undefined) turn.refuse(member.syncCall, rebalancing(group));
+    if (member.syncCall !== undefined)
+      turn.refuse(member.syncCall, rebalanceInProgressError(group));
     member.syncCall = call;
     if (member.id === group.leaderId) this.#assign(group, request, turn);
   }
@@ -353,7 +361,7 @@ export class ClassicGroups {
     }
     group.moveTo('Stable', turn.now.wallMs);
     const bytes = this.#store(group, turn);
-    const error = bytes > GROUP_BYTES_MAX ? tooLarge(group.id, bytes) : undefined;
+    const error = bytes > GROUP_BYTES_MAX ? groupTooLargeError(group.id, bytes) : undefined;
     for (const member of group.members.values()) this.#answerSync(group, member, error, turn);
     if (error === undefined) {
       turn.records.push(
@@ -371,7 +379,7 @@ export class ClassicGroups {
   /** Writes the record of the group, unless it is too large. Returns its size. */
   #store(group: ClassicGroup, { records }: GroupDecisionBuilder): number {
     const record = classicGroupRecord(group);
-    const bytes = bytesOf([record]);
+    const bytes = coordinatorRecordsBytes([record]);
     if (bytes <= GROUP_BYTES_MAX) records.push(record);
     return bytes;
   }
@@ -379,17 +387,17 @@ export class ClassicGroups {
   // ---------------------------------------------------------------------------------------
   // heartbeat
 
-  heartbeat(request: ClassicSender, call: CallId, turn: GroupDecisionBuilder): void {
+  heartbeat(request: ClassicGroupSender, call: CallId, turn: GroupDecisionBuilder): void {
     const group = this.#groupOf(request);
-    const member = memberOf(group, request.memberId, request.instanceId);
+    const member = requireClassicMember(group, request.memberId, request.instanceId);
     if (request.memberEpoch !== group.generation) throw illegalGeneration(group, request);
     this.sessions.extend(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
-    if (group.state === 'PreparingRebalance') throw rebalancing(group);
+    if (group.state === 'PreparingRebalance') throw rebalanceInProgressError(group);
     turn.answer(call, undefined);
   }
 
   /** Treats a member's offset commit as a heartbeat, which renews its session. */
-  onOffsetCommit({ group: groupId, memberId }: ClassicSender, now: Now): void {
+  onOffsetCommit({ group: groupId, memberId }: ClassicGroupSender, now: CoordinatorTime): void {
     const member = this.groups.get(groupId)?.members.get(memberId);
     if (member === undefined) return;
     this.sessions.extend(groupId, memberId, now.monotonicMs, member.sessionTimeoutMs);
@@ -424,7 +432,7 @@ export class ClassicGroups {
     }
     if (!group.pendingIds.has(memberId)) {
       try {
-        memberOf(group, memberId, instanceId);
+        requireClassicMember(group, memberId, instanceId);
       } catch (error) {
         if (error instanceof ApiError) return error.code;
         throw error;
@@ -502,7 +510,7 @@ export class ClassicGroups {
   }
 
   /** Returns the caller's group. Throws UNKNOWN_MEMBER_ID if the group does not exist. */
-  #groupOf({ group: groupId, memberId }: ClassicSender): ClassicGroup {
+  #groupOf({ group: groupId, memberId }: ClassicGroupSender): ClassicGroup {
     checkGroupId(groupId);
     const group = this.groups.get(groupId);
     if (group === undefined) throw unknownClassicMember(groupId, memberId);
@@ -550,7 +558,7 @@ export class ClassicGroups {
     this.#afterRemoval(group, before, `member ${name} sent no heartbeat for ${silentMs} ms`, turn);
   }
 
-  #onTimeout(group: ClassicGroup, wait: GroupWait, turn: GroupDecisionBuilder): void {
+  #onTimeout(group: ClassicGroup, wait: ClassicRebalanceWait, turn: GroupDecisionBuilder): void {
     const { delayMs, remainingMs } = wait;
     switch (wait.for) {
       case 'newMembers':
@@ -570,8 +578,8 @@ export class ClassicGroups {
 
   #wait(
     group: ClassicGroup,
-    what: GroupWait['for'],
-    now: Now,
+    what: ClassicRebalanceWait['for'],
+    now: CoordinatorTime,
     delayMs: number,
     remainingMs = 0,
   ): void {
@@ -584,7 +592,7 @@ export class ClassicGroups {
   /** Deletes a classic group that is being upgraded to KIP-848. Pending requests fail, so their members rejoin. */
   removeForUpgrade(group: ClassicGroup, turn: GroupDecisionBuilder): void {
     for (const member of group.members.values()) {
-      this.#answerBoth(group, member, rebalancing(group), turn);
+      this.#answerBoth(group, member, rebalanceInProgressError(group), turn);
     }
     turn.records.push(classicGroupDeletion(group.id));
   }

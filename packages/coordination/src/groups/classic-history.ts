@@ -3,22 +3,22 @@
  * coordinator starts with an empty history.
  */
 import type { RebalanceDescription } from './group-calls.ts';
-import { listReasons } from './reasons.ts';
+import { joinRebalanceReasons } from './reasons.ts';
 import { REBALANCES_KEPT } from './rebalance-history.ts';
 
 /** A rebalance's history lists at most this many members that waited for another to join, longest wait first. */
 const WAITS_KEPT = 20;
 
-export interface ClassicMove {
+export interface ClassicPartitionMove {
   readonly memberId: string;
   readonly atMs: number;
   readonly reason: string;
 }
 
-export class ClassicHistory {
+export class ClassicRebalanceHistory {
   readonly #rebalances: RebalanceDescription[] = [];
   /** The owner of each partition, and when and why it got it, by partition name. */
-  #owners: ReadonlyMap<string, ClassicMove> = new Map();
+  #owners: ReadonlyMap<string, ClassicPartitionMove> = new Map();
   #reasons: string[] = [];
   #startedMs = 0;
   #waits: RebalanceDescription['waits'] = [];
@@ -54,10 +54,10 @@ export class ClassicHistory {
 
   /** Records a finished rebalance. `owners` has the member that owns each partition now. */
   completed(epoch: number, owners: ReadonlyMap<string, string>, nowMs: number): void {
-    const reason = listReasons(this.#reasons);
+    const reason = joinRebalanceReasons(this.#reasons);
     const before = this.#owners;
     let movedPartitions = 0;
-    const moves = new Map<string, ClassicMove>();
+    const moves = new Map<string, ClassicPartitionMove>();
     for (const [partition, memberId] of owners) {
       const last = before.get(partition);
       if (last?.memberId === memberId) moves.set(partition, last);
@@ -85,7 +85,7 @@ export class ClassicHistory {
     return this.#rebalances;
   }
 
-  lastMove(partition: string): ClassicMove | undefined {
+  lastMove(partition: string): ClassicPartitionMove | undefined {
     return this.#owners.get(partition);
   }
 }

@@ -13,24 +13,24 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { decodeSubscription } from '@relevo/kafka-protocol/consumer-protocol';
 import type { ConsumerProtocolSubscription } from '@relevo/kafka-protocol/gen/consumer-protocol-subscription';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
-import type { Now } from '../shard.ts';
+import type { CoordinatorTime } from '../shard.ts';
 import type {
-  ClassicSender,
+  ClassicGroupSender,
   JoinGroup,
   JoinGroupAnswer,
   LeaveGroup,
   LeavingMember,
-  LeftMember,
+  LeaveGroupMemberResult,
   SyncGroup,
   SyncGroupAnswer,
 } from './classic-calls.ts';
 import { unknownClassicMember } from './classic-checks.ts';
 import { CONSUMER_PROTOCOL } from './classic-group.ts';
-import { assignmentOf, partitionsByName } from './classic-upgrade.ts';
+import { encodeClassicAssignment, resolveNamedPartitions } from './classic-upgrade.ts';
 import type { ConsumerGroup, GroupMember } from './consumer-group.ts';
-import type { ConsumerGroups, Outcome } from './consumer-groups.ts';
+import type { ConsumerGroups, ConsumerGroupOutcome } from './consumer-groups.ts';
 import { listPartitions } from './partitions.ts';
-import { canProgress } from './reconciliation.ts';
+import { canAssignmentProgress } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 interface ClassicMembersDeps {
@@ -50,7 +50,11 @@ export class ClassicMembers {
     this.#newId = newMemberId;
   }
 
-  join(group: ConsumerGroup, request: JoinGroup, now: Now): Outcome<JoinGroupAnswer> {
+  join(
+    group: ConsumerGroup,
+    request: JoinGroup,
+    now: CoordinatorTime,
+  ): ConsumerGroupOutcome<JoinGroupAnswer> {
     const subscription = subscriptionOf(group, request);
     const { instanceId, sessionTimeoutMs } = request;
     const memberId = request.memberId === '' ? this.#newId() : request.memberId;
@@ -68,7 +72,7 @@ export class ClassicMembers {
       return { response: { ...answer, mustJoinAgain: true }, records: [], notices: [] };
     }
     const known = request.memberId === '' ? undefined : knownMember(group, memberId, instanceId);
-    const owned = partitionsByName(subscription.ownedPartitions, this.#topics);
+    const owned = resolveNamedPartitions(subscription.ownedPartitions, this.#topics);
     const outcome = this.#consumers.heartbeat(
       {
         group: group.id,
@@ -96,7 +100,7 @@ export class ClassicMembers {
     return { ...outcome, response: { ...answer, generation: outcome.response.memberEpoch } };
   }
 
-  sync(group: ConsumerGroup, request: SyncGroup, now: Now): SyncGroupAnswer {
+  sync(group: ConsumerGroup, request: SyncGroup, now: CoordinatorTime): SyncGroupAnswer {
     const member = memberIn(group, request);
     const { assignment, facts } = member;
     const protocol = facts.classic?.protocols[0]?.name;
@@ -116,15 +120,15 @@ export class ClassicMembers {
     return {
       protocolType: request.protocolType,
       protocol: request.protocol,
-      assignment: assignmentOf(member, this.#topics),
+      assignment: encodeClassicAssignment(member, this.#topics),
     };
   }
 
-  heartbeat(group: ConsumerGroup, claim: ClassicSender, now: Now): void {
+  heartbeat(group: ConsumerGroup, claim: ClassicGroupSender, now: CoordinatorTime): void {
     const member = memberIn(group, claim);
     const { id, assignment } = member;
     this.#heard(group, member, now);
-    const canGoOn = canProgress(assignment, {
+    const canGoOn = canAssignmentProgress(assignment, {
       epoch: group.targetEpoch,
       target: group.target(id),
       reported: undefined,
@@ -137,12 +141,16 @@ export class ClassicMembers {
     if (isBehind || canGoOn) throw this.#mustJoin(group, member, now);
   }
 
-  #heard(group: ConsumerGroup, { id, facts }: GroupMember, { monotonicMs }: Now): void {
+  #heard(group: ConsumerGroup, { id, facts }: GroupMember, { monotonicMs }: CoordinatorTime): void {
     this.#consumers.sessions.extend(group.id, id, monotonicMs, facts.classic?.sessionTimeoutMs);
   }
 
   /** Returns the error that tells a member to rejoin, and starts its rebalance timeout. */
-  #mustJoin(group: ConsumerGroup, { id, facts }: GroupMember, { monotonicMs }: Now): ApiError {
+  #mustJoin(
+    group: ConsumerGroup,
+    { id, facts }: GroupMember,
+    { monotonicMs }: CoordinatorTime,
+  ): ApiError {
     const { sessions } = this.#consumers;
     if (!sessions.isRevoking(group.id, id)) {
       sessions.startRevocation(group.id, id, monotonicMs, facts.rebalanceTimeoutMs);
@@ -153,7 +161,11 @@ export class ClassicMembers {
     );
   }
 
-  leave(group: ConsumerGroup, { members }: LeaveGroup, now: Now): Outcome<readonly LeftMember[]> {
+  leave(
+    group: ConsumerGroup,
+    { members }: LeaveGroup,
+    now: CoordinatorTime,
+  ): ConsumerGroupOutcome<readonly LeaveGroupMemberResult[]> {
     const leaving = new Set<string>();
     const left = members.map((member) => {
       const found = leavingMember(group, member);
@@ -195,7 +207,7 @@ function knownMember(
   );
 }
 
-function memberIn(group: ConsumerGroup, claim: ClassicSender): GroupMember {
+function memberIn(group: ConsumerGroup, claim: ClassicGroupSender): GroupMember {
   const { memberId, instanceId, memberEpoch } = claim;
   const member = knownMember(group, memberId, instanceId);
   if (member?.facts.classic === undefined) throw unknownClassicMember(group.id, memberId);

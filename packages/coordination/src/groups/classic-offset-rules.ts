@@ -2,28 +2,28 @@
 import { ApiError } from '@relevo/base/errors';
 import {
   illegalGeneration,
-  memberOf,
-  rebalancing,
+  requireClassicMember,
+  rebalanceInProgressError,
   unknownClassicMember,
 } from './classic-checks.ts';
 import type { ClassicGroup } from './classic-group.ts';
 import { CONSUMER_PROTOCOL } from './classic-group.ts';
 import { classicGroupDeletion } from './classic-records.ts';
-import type { OffsetRules } from './offset-rules.ts';
+import type { GroupOffsetAccessRules } from './offset-rules.ts';
 
-export const classicOffsetRules = (group: ClassicGroup): OffsetRules => ({
+export const classicOffsetRules = (group: ClassicGroup): GroupOffsetAccessRules => ({
   checkCommit: (claim) => {
     const { memberId, instanceId, memberEpoch } = claim;
     const isMember = memberEpoch >= 0 || memberId !== '' || instanceId !== undefined;
     if (memberEpoch < 0 && group.members.size === 0) return () => undefined;
     if (claim.isAnonymous === true) return () => undefined;
     if (!isMember) throw unknownClassicMember(group.id, memberId);
-    memberOf(group, memberId, instanceId);
+    requireClassicMember(group, memberId, instanceId);
     if (memberEpoch !== group.generation) throw illegalGeneration(group, claim);
     // Refuse commits until the new assignment is known. Transactional commits are exempt, because
     // producers do not handle REBALANCE_IN_PROGRESS.
     if (group.state === 'CompletingRebalance' && claim.producer === undefined)
-      throw rebalancing(group);
+      throw rebalanceInProgressError(group);
     return () => undefined;
   },
   checkFetch: () => undefined,

@@ -1,9 +1,9 @@
 /** The record of a classic group, as Kafka writes it. */
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  encodeRecordKey,
-  encodeRecordValue,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  encodeCoordinatorRecordKey,
+  encodeCoordinatorRecordValue,
 } from '@relevo/kafka-protocol/coordinator-record';
 import type { GroupMetadataValue } from '@relevo/kafka-protocol/gen/group-metadata-value';
 import { groupMetadataRecord } from '@relevo/kafka-protocol/gen/record-kinds';
@@ -16,7 +16,7 @@ const VALUE_VERSION = 3;
 /** The largest stored size of a group. Its records are written together and must fit into one batch. */
 export const GROUP_BYTES_MAX = 1_000_000;
 
-export const bytesOf = (records: readonly CoordinatorRecord[]): number =>
+export const coordinatorRecordsBytes = (records: readonly CoordinatorRecord[]): number =>
   records.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
 
 export function classicGroupRecord(group: ClassicGroup): CoordinatorRecord {
@@ -38,13 +38,13 @@ export function classicGroupRecord(group: ClassicGroup): CoordinatorRecord {
     })),
   };
   return {
-    key: encodeRecordKey(groupMetadataRecord, { group: group.id }),
-    value: encodeRecordValue(groupMetadataRecord, value, VALUE_VERSION),
+    key: encodeCoordinatorRecordKey(groupMetadataRecord, { group: group.id }),
+    value: encodeCoordinatorRecordValue(groupMetadataRecord, value, VALUE_VERSION),
   };
 }
 
 export const classicGroupDeletion = (groupId: string): CoordinatorRecord => ({
-  key: encodeRecordKey(groupMetadataRecord, { group: groupId }),
+  key: encodeCoordinatorRecordKey(groupMetadataRecord, { group: groupId }),
   value: null,
 });
 
@@ -53,9 +53,9 @@ export function readClassicGroup(record: CoordinatorRecord): {
   readonly id: string;
   readonly group: ClassicGroup | undefined;
 } {
-  const { group: id } = decodeRecordKey(groupMetadataRecord, record.key);
+  const { group: id } = decodeCoordinatorRecordKey(groupMetadataRecord, record.key);
   if (record.value === null) return { id, group: undefined };
-  const value = decodeRecordValue(groupMetadataRecord, record.value);
+  const value = decodeCoordinatorRecordValue(groupMetadataRecord, record.value);
   const group = new ClassicGroup(id);
   group.generation = value.generation;
   group.protocol = value.protocol ?? undefined;

@@ -4,7 +4,7 @@ import { DeadlineQueue } from '@relevo/base/deadline-queue';
 /** If a rebalance timer fires this late, the broker was probably frozen, so all such timers start over. */
 const PAUSE_MS = 1000;
 
-export interface GroupWait {
+export interface ClassicRebalanceWait {
   /** What the group waits for: more members before its first rebalance, all JoinGroups, or all SyncGroups. */
   readonly for: 'newMembers' | 'joins' | 'syncs';
   readonly delayMs: number;
@@ -13,11 +13,11 @@ export interface GroupWait {
 }
 
 /** Holds the rebalance timer of each classic group. A group has at most one. */
-export class ClassicTimers {
+export class ClassicRebalanceTimers {
   readonly #deadlines = new DeadlineQueue<string>();
-  readonly #waits = new Map<string, GroupWait>();
+  readonly #waits = new Map<string, ClassicRebalanceWait>();
 
-  start(groupId: string, wait: GroupWait, nowMs: number): void {
+  start(groupId: string, wait: ClassicRebalanceWait, nowMs: number): void {
     this.#waits.set(groupId, wait);
     this.#deadlines.set(groupId, nowMs + wait.delayMs);
   }
@@ -32,7 +32,9 @@ export class ClassicTimers {
   }
 
   /** Removes one expired rebalance timer, if there is any, and returns it with its group id. */
-  take(nowMs: number): { readonly groupId: string; readonly wait: GroupWait } | undefined {
+  take(
+    nowMs: number,
+  ): { readonly groupId: string; readonly wait: ClassicRebalanceWait } | undefined {
     if (nowMs - (this.#deadlines.nextMs() ?? Infinity) > PAUSE_MS) {
       // A timer is long overdue, so this process was probably paused. Restart all timers. Clear the
       // queue first, or it would still report the overdue deadline, and trigger another restart.

@@ -11,15 +11,20 @@ import type { ConsumerProtocolSubscription } from '@relevo/kafka-protocol/gen/co
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { CONSUMER_PROTOCOL, ClassicGroup as Group } from './classic-group.ts';
-import type { ConsumerGroup, GroupMember, GroupUpgrade } from './consumer-group.ts';
-import { NO_PARTITIONS, addPartition, eachPartition, inOrder } from './partitions.ts';
+import type { ConsumerGroup, GroupMember, ClassicGroupUpgrade } from './consumer-group.ts';
+import {
+  NO_PARTITIONS,
+  addPartition,
+  eachPartition,
+  sortedPartitionNumbers,
+} from './partitions.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
 import type { MemberAssignment } from './reconciliation.ts';
-import { NEW_ASSIGNMENT } from './reconciliation.ts';
+import { INITIAL_MEMBER_ASSIGNMENT } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Converts a classic group's members to the consumer protocol. Throws if their metadata cannot be decoded. */
-export function upgradeFromClassic(group: ClassicGroup, topics: TopicCatalog): GroupUpgrade {
+export function upgradeFromClassic(group: ClassicGroup, topics: TopicCatalog): ClassicGroupUpgrade {
   if (group.members.size > 0 && group.protocolType !== CONSUMER_PROTOCOL) {
     throw cannotUpgrade(group, `its members use the protocol type "${group.protocolType}"`);
   }
@@ -31,7 +36,7 @@ export function upgradeFromClassic(group: ClassicGroup, topics: TopicCatalog): G
   const others = claims.map((claim) => take(claim.owned, taken, epoch));
   const members = claims.map(({ member, subscription }, index) =>
     upgradedMember(member, subscription, {
-      ...NEW_ASSIGNMENT,
+      ...INITIAL_MEMBER_ASSIGNMENT,
       epoch,
       previousEpoch: epoch,
       ...ownership(group, assigned[index] ?? NO_PARTITIONS, others[index] ?? NO_PARTITIONS),
@@ -54,8 +59,8 @@ function claimOf(group: ClassicGroup, member: ClassicMember, topics: TopicCatalo
     return {
       member,
       subscription,
-      assigned: partitionsByName(assignedPartitions, topics),
-      owned: partitionsByName(subscription.ownedPartitions, topics),
+      assigned: resolveNamedPartitions(assignedPartitions, topics),
+      owned: resolveNamedPartitions(subscription.ownedPartitions, topics),
     };
   } catch (error) {
     if (!(error instanceof MalformedMessage)) throw error;
@@ -118,7 +123,7 @@ const upgradedMember = (
 });
 
 /** Converts a list of partitions from topic names to ids. Partitions that do not exist are left out. */
-export function partitionsByName(
+export function resolveNamedPartitions(
   list: ConsumerProtocolAssignment['assignedPartitions'],
   topics: TopicCatalog,
 ): Partitions {
@@ -136,7 +141,7 @@ export function partitionsByName(
 }
 
 /** Encodes a classic member's partitions in the protocol version of its subscription. */
-export function assignmentOf(
+export function encodeClassicAssignment(
   { facts, assignment }: Pick<GroupMember, 'facts' | 'assignment'>,
   topics: TopicCatalog,
 ): Uint8Array {
@@ -144,7 +149,9 @@ export function assignmentOf(
   if (metadata === undefined) return new Uint8Array();
   const assignedPartitions = [...assignment.assigned].flatMap(([topicId, partitions]) => {
     const topic = topics.byId(topicId)?.name;
-    return topic === undefined ? [] : [{ topic, partitions: inOrder(partitions.keys()) }];
+    return topic === undefined
+      ? []
+      : [{ topic, partitions: sortedPartitionNumbers(partitions.keys()) }];
   });
   return encodeAssignment({ assignedPartitions, userData: null }, subscriptionVersion(metadata));
 }
@@ -168,7 +175,7 @@ export function downgradeToClassic(
         sessionTimeoutMs: facts.classic.sessionTimeoutMs,
         rebalanceTimeoutMs: facts.rebalanceTimeoutMs,
         protocols: facts.classic.protocols,
-        assignment: assignmentOf(member, topics),
+        assignment: encodeClassicAssignment(member, topics),
         joinCall: undefined,
         readyMs: 0,
         syncCall: undefined,

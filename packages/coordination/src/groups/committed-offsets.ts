@@ -5,7 +5,7 @@
 import { ZERO_UUID } from '@relevo/base/ids';
 
 /** Whether a client has committed an offset, or a mirror has copied it. Only `client` offsets expire. */
-export type OffsetOrigin =
+export type CommittedOffsetOrigin =
   | 'client'
   /** A mirror has copied the offset from the source cluster, and keeps it equal to the offset there. */
   | 'mirror'
@@ -13,7 +13,7 @@ export type OffsetOrigin =
   | 'clientWhileMirrored';
 
 export interface StoredOffset {
-  readonly origin: OffsetOrigin;
+  readonly origin: CommittedOffsetOrigin;
   /** The committed offset. Kafka clients may commit a negative value, which means that there is no offset. */
   readonly offset: number;
   /** The leader epoch that was committed with the offset, or -1 if it is unknown. */
@@ -25,7 +25,7 @@ export interface StoredOffset {
 }
 
 /** A committed offset, with the time of its last change. */
-export interface KnownOffset extends Omit<StoredOffset, 'origin'> {
+export interface TimestampedCommittedOffset extends Omit<StoredOffset, 'origin'> {
   /** When the offset last changed. A commit of the same offset does not count. */
   readonly movedMs: number;
 }
@@ -48,7 +48,7 @@ export class TopicOffsets {
   readonly #committedMs: number[] = [];
   readonly #movedMs: number[] = [];
   // To save memory, these maps omit partitions with the default origin, metadata or expiry time.
-  #origins: Map<number, OffsetOrigin> | undefined;
+  #origins: Map<number, CommittedOffsetOrigin> | undefined;
   #metadata: Map<number, string> | undefined;
   #expiresMs: Map<number, number> | undefined;
   #metadataBytes = 0;
@@ -60,7 +60,7 @@ export class TopicOffsets {
     return TOPIC_BYTES + PARTITION_BYTES * places + this.#metadataBytes;
   }
 
-  get(partition: number): KnownOffset | undefined {
+  get(partition: number): TimestampedCommittedOffset | undefined {
     const offset = this.#offsets[partition] ?? NONE;
     if (offset === NONE) return undefined;
     return {
@@ -77,7 +77,7 @@ export class TopicOffsets {
     return this.topicId === topicId || this.topicId === ZERO_UUID;
   }
 
-  originOf(partition: number): OffsetOrigin {
+  originOf(partition: number): CommittedOffsetOrigin {
     return this.#origins?.get(partition) ?? 'client';
   }
 

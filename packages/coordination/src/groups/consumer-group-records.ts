@@ -4,7 +4,10 @@
  */
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
-import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+} from '@relevo/kafka-protocol/coordinator-record';
 import type { TopicPartitions as OwnedTopic } from '@relevo/kafka-protocol/gen/consumer-group-current-member-assignment-value';
 import {
   consumerGroupCurrentMemberAssignmentRecord,
@@ -16,25 +19,25 @@ import {
   groupMemberJoinRecord,
   groupRebalanceRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
-import { recordOf } from '../record-of.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup, GroupMember, MemberMetadata } from './consumer-group.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
-import { inOrder, partitionsFrom } from './partitions.ts';
+import { sortedPartitionNumbers, partitionsFrom } from './partitions.ts';
 import type { Rebalance } from './rebalance-history.ts';
-import type { MemberAssignment, MemberState } from './reconciliation.ts';
+import type { MemberAssignment, MemberReconciliationState } from './reconciliation.ts';
 
 /** The member states, indexed by their number in Kafka's records. */
-const STATES: readonly MemberState[] = ['stable', 'unrevoked', 'unreleased'];
+const STATES: readonly MemberReconciliationState[] = ['stable', 'unrevoked', 'unreleased'];
 
 // ------------------------------------------------------------------------------------------ encoding
 
 /** Encodes the group's epoch. Like the other encoders here, it makes a tombstone from an undefined value. */
-export const epochRecord = (
+export const groupEpochRecord = (
   groupId: string,
   epoch: { readonly epoch: number; readonly topicsHash: number } | undefined,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     consumerGroupMetadataRecord,
     { groupId },
     epoch && { epoch: epoch.epoch, metadataHash: epoch.topicsHash },
@@ -45,7 +48,7 @@ export const memberMetadataRecord = (
   memberId: string,
   facts: MemberMetadata | undefined,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     consumerGroupMemberMetadataRecord,
     { groupId, memberId },
     facts && {
@@ -66,41 +69,41 @@ export const memberMetadataRecord = (
     },
   );
 
-export const patternRecord = (
+export const subscriptionPatternRecord = (
   groupId: string,
   pattern: string,
   topics: ReadonlySet<string> | undefined,
   nowMs: number,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     consumerGroupRegularExpressionRecord,
     { groupId, regularExpression: pattern },
     topics && { topics: [...topics], version: 0, timestamp: nowMs },
   );
 
-export const targetEpochRecord = (
+export const targetAssignmentEpochRecord = (
   groupId: string,
   assignmentEpoch: number | undefined,
   nowMs: number,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     consumerGroupTargetAssignmentMetadataRecord,
     { groupId },
     assignmentEpoch === undefined ? undefined : { assignmentEpoch, assignmentTimestamp: nowMs },
   );
 
-export const targetRecord = (
+export const targetAssignmentRecord = (
   groupId: string,
   memberId: string,
   target: Partitions | undefined,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     consumerGroupTargetAssignmentMemberRecord,
     { groupId, memberId },
     target && {
       topicPartitions: [...target].map(([topicId, numbers]) => ({
         topicId,
-        partitions: inOrder(numbers),
+        partitions: sortedPartitionNumbers(numbers),
       })),
     },
   );
@@ -110,7 +113,7 @@ export const assignmentRecord = (
   memberId: string,
   assignment: MemberAssignment | undefined,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     consumerGroupCurrentMemberAssignmentRecord,
     { groupId, memberId },
     assignment && {
@@ -129,12 +132,12 @@ const ownedTopics = (owned: OwnedPartitions): OwnedTopic[] =>
     assignmentEpochs: [...partitions.values()],
   }));
 
-export const joinRecord = (
+export const memberJoinRecord = (
   groupId: string,
   memberId: string,
   member: GroupMember | undefined,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     groupMemberJoinRecord,
     { groupId, memberId },
     member && { joinedMs: member.joinedMs, actors: member.actor ? [member.actor] : [] },
@@ -145,7 +148,7 @@ export const rebalanceRecord = (
   epoch: number,
   rebalance: Rebalance | undefined,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     groupRebalanceRecord,
     { groupId, epoch },
     rebalance && {
@@ -162,17 +165,17 @@ export const rebalanceRecord = (
     },
   );
 
-export const groupDeletion = ({
+export const consumerGroupTombstones = ({
   id,
   patterns,
   targets,
   history,
 }: ConsumerGroup): CoordinatorRecord[] => [
-  ...[...patterns.keys()].map((pattern) => patternRecord(id, pattern, undefined, 0)),
-  ...[...targets.keys()].map((memberId) => targetRecord(id, memberId, undefined)),
+  ...[...patterns.keys()].map((pattern) => subscriptionPatternRecord(id, pattern, undefined, 0)),
+  ...[...targets.keys()].map((memberId) => targetAssignmentRecord(id, memberId, undefined)),
   ...[...history.epochs()].map((epoch) => rebalanceRecord(id, epoch, undefined)),
-  targetEpochRecord(id, undefined, 0),
-  epochRecord(id, undefined),
+  targetAssignmentEpochRecord(id, undefined, 0),
+  groupEpochRecord(id, undefined),
 ];
 
 // ---------------------------------------------------------------------------------------------- replay
@@ -192,15 +195,16 @@ const replayOf =
     apply: (group: ConsumerGroup, key: Key, value: Value | undefined) => void,
   ): Replay =>
   (record, groupOf) => {
-    const key = decodeRecordKey(kind, record.key);
-    const value = record.value === null ? undefined : decodeRecordValue(kind, record.value);
+    const key = decodeCoordinatorRecordKey(kind, record.key);
+    const value =
+      record.value === null ? undefined : decodeCoordinatorRecordValue(kind, record.value);
     const group = groupOf(key.groupId, value === undefined);
     if (group !== undefined) apply(group, key, value);
     return group;
   };
 
 /** The function that applies each record of a consumer group, by record type. */
-export const CONSUMER_GROUP_REPLAYS: ReadonlyMap<number, Replay> = new Map([
+export const CONSUMER_GROUP_RECORD_APPLIERS: ReadonlyMap<number, Replay> = new Map([
   [
     consumerGroupMetadataRecord.type,
     replayOf(consumerGroupMetadataRecord, (group, _key, value) => {

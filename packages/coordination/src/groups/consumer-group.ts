@@ -10,7 +10,7 @@ import type { OwnedPartitions, Partitions } from './partitions.ts';
 import { NO_PARTITIONS, eachPartition, hasPartition } from './partitions.ts';
 import { RebalanceHistory } from './rebalance-history.ts';
 import type { MemberAssignment } from './reconciliation.ts';
-import { NEW_ASSIGNMENT } from './reconciliation.ts';
+import { INITIAL_MEMBER_ASSIGNMENT } from './reconciliation.ts';
 import type { TopicVisibility } from './topic-visibility.ts';
 
 /** The epoch of a static member that has left and will be back. */
@@ -43,7 +43,7 @@ export interface GroupMember {
 }
 
 /** The initial epoch and members of a KIP-848 group that is upgraded from a classic group. */
-export interface GroupUpgrade {
+export interface ClassicGroupUpgrade {
   readonly epoch: number;
   readonly members: readonly GroupMember[];
 }
@@ -58,10 +58,10 @@ const NO_FACTS: MemberMetadata = {
   classic: undefined,
 };
 
-export const newMember = (id: string): GroupMember => ({
+export const newConsumerGroupMember = (id: string): GroupMember => ({
   id,
   facts: NO_FACTS,
-  assignment: NEW_ASSIGNMENT,
+  assignment: INITIAL_MEMBER_ASSIGNMENT,
   joinedMs: 0,
 });
 
@@ -147,7 +147,7 @@ export class ConsumerGroup {
       return;
     }
     if (facts.instanceId !== undefined) this.#instances.set(facts.instanceId, memberId);
-    this.members.set(memberId, { ...(member ?? newMember(memberId)), facts });
+    this.members.set(memberId, { ...(member ?? newConsumerGroupMember(memberId)), facts });
   }
 
   /** Applies a member's assignment record. For a tombstone (undefined), the member loses all its partitions. */
@@ -159,18 +159,18 @@ export class ConsumerGroup {
     }
     if (assignment === undefined) {
       if (member !== undefined) {
-        this.members.set(memberId, { ...member, assignment: NEW_ASSIGNMENT });
+        this.members.set(memberId, { ...member, assignment: INITIAL_MEMBER_ASSIGNMENT });
       }
       return;
     }
-    this.members.set(memberId, { ...(member ?? newMember(memberId)), assignment });
+    this.members.set(memberId, { ...(member ?? newConsumerGroupMember(memberId)), assignment });
     this.#own(memberId, assignment.assigned);
     this.#own(memberId, assignment.revoking);
   }
 
   setJoined(memberId: string, joinedMs: number, actor: Actor | undefined): void {
     this.members.set(memberId, {
-      ...(this.members.get(memberId) ?? newMember(memberId)),
+      ...(this.members.get(memberId) ?? newConsumerGroupMember(memberId)),
       joinedMs,
       actor,
     });

@@ -18,16 +18,16 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { actorKey } from '@relevo/base/rights';
-import type { CoordinatorRecord, Now } from '../shard.ts';
+import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
 import type {
   ClassicMemberMetadata,
   GroupMember,
   MemberMetadata,
-  GroupUpgrade,
+  ClassicGroupUpgrade,
 } from './consumer-group.ts';
-import { STATIC_LEAVE_EPOCH, ConsumerGroup, newMember } from './consumer-group.ts';
-import { CONSUMER_GROUP_REPLAYS } from './consumer-group-records.ts';
+import { STATIC_LEAVE_EPOCH, ConsumerGroup, newConsumerGroupMember } from './consumer-group.ts';
+import { CONSUMER_GROUP_RECORD_APPLIERS } from './consumer-group-records.ts';
 import type {
   ConsumerHeartbeat,
   ConsumerHeartbeatAnswer,
@@ -38,22 +38,32 @@ import type {
 } from './group-calls.ts';
 import { GroupChange } from './group-change.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { GroupSizes, consumerGroupSize } from './group-sizes.ts';
-import { checkEpoch, checkHeartbeat, unknownGroup, unknownMember } from './heartbeat-checks.ts';
+import { GroupHeapSizes, consumerGroupHeapSize } from './group-sizes.ts';
+import {
+  checkHeartbeatMemberEpoch,
+  checkHeartbeat,
+  unknownGroup,
+  unknownMember,
+} from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
 import type { Partitions } from './partitions.ts';
 import { NO_PARTITIONS, listPartitions, partitionsFrom, samePartitions } from './partitions.ts';
-import { metadataAfterHeartbeat } from './member-metadata.ts';
-import { listReasons, memberLabelOf, whyChanged, whyRemoved } from './reasons.ts';
-import { hashTopics, unauthorizedTopics, rebalance } from './rebalance.ts';
+import { memberMetadataAfterHeartbeat } from './member-metadata.ts';
+import {
+  joinRebalanceReasons,
+  memberLabelOf,
+  assignmentChangeReason,
+  memberRemovalReason,
+} from './reasons.ts';
+import { hashSubscribedTopics, unauthorizedTopics, rebalance } from './rebalance.ts';
 import { RebalanceTracker } from './rebalance-tracker.ts';
-import { reconcile } from './reconciliation.ts';
+import { reconcileMemberAssignment } from './reconciliation.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
-import { PatternSearch, STEPS_PER_SLICE, TopicPatterns } from './topic-patterns.ts';
+import { TopicPatternSearch, REGEX_STEPS_PER_SLICE, TopicPatterns } from './topic-patterns.ts';
 import { TopicVisibility } from './topic-visibility.ts';
 import type { MayDescribe } from './topic-visibility.ts';
 
-export interface Outcome<Response> {
+export interface ConsumerGroupOutcome<Response> {
   readonly response: Response;
   readonly records: readonly CoordinatorRecord[];
   readonly notices: readonly HeartbeatNowNotice[];
@@ -67,16 +77,19 @@ const TICK_BYTES_MAX = 200_000;
 const RIGHTS_CHANGED = 'the rights on topics that match a pattern have changed';
 
 /** Extra inputs of a heartbeat, for groups that migrate between the classic and the consumer protocol. */
-export interface ProtocolMigration {
+export interface GroupProtocolMigration {
   /** Set if the request comes from a member that uses the classic protocol. */
   readonly classic?: ClassicMemberMetadata;
   /** Set if this heartbeat upgrades a classic group to KIP-848. It has the members to take over. */
-  readonly upgrade?: GroupUpgrade | undefined;
+  readonly upgrade?: ClassicGroupUpgrade | undefined;
 }
 
 export class ConsumerGroups {
   readonly groups: Map<string, ConsumerGroup> = new Map();
-  readonly sizes: GroupSizes<ConsumerGroup> = new GroupSizes(this.groups, consumerGroupSize);
+  readonly sizes: GroupHeapSizes<ConsumerGroup> = new GroupHeapSizes(
+    this.groups,
+    consumerGroupHeapSize,
+  );
   readonly sessions: MemberSessions;
   /** Groups in which nobody uses the consumer protocol any more. */
   readonly onlyClassic: Set<string> = new Set();
@@ -86,7 +99,7 @@ export class ConsumerGroups {
   readonly #watches = new Map<string, RebalanceTracker>();
   readonly #patterns = new TopicPatterns();
   readonly #visibility: TopicVisibility;
-  readonly #searches = new Set<PatternSearch>();
+  readonly #searches = new Set<TopicPatternSearch>();
   /** The ids of the groups that may need a new target assignment, each with the reason. */
   readonly #toCheck = new Map<string, string>();
 
@@ -105,9 +118,9 @@ export class ConsumerGroups {
 
   heartbeat(
     request: ConsumerHeartbeat,
-    now: Now,
-    { classic, upgrade }: ProtocolMigration = {},
-  ): Outcome<ConsumerHeartbeatAnswer> {
+    now: CoordinatorTime,
+    { classic, upgrade }: GroupProtocolMigration = {},
+  ): ConsumerGroupOutcome<ConsumerHeartbeatAnswer> {
     const steady = this.#steadyHeartbeat(request, now);
     if (steady !== undefined) return steady;
     checkHeartbeat(request);
@@ -125,7 +138,7 @@ export class ConsumerGroups {
     const owned = request.owned && partitionsFrom(request.owned);
     const before = this.#memberOf(change, request, owned, classic !== undefined);
 
-    const facts = metadataAfterHeartbeat(before.facts, request, classic);
+    const facts = memberMetadataAfterHeartbeat(before.facts, request, classic);
     const isNew = change.member(before.id) === undefined;
     const actor = actorIn(request, facts);
     change.put({ ...before, facts, actor, joinedMs: isNew ? now.wallMs : before.joinedMs });
@@ -156,15 +169,15 @@ export class ConsumerGroups {
     return this.#outcome(change, before.id, {
       ...this.#answer(before.id, after.assignment.epoch),
       assignment,
-      reason: hasChanged ? whyChanged(change, before, after) : '',
+      reason: hasChanged ? assignmentChangeReason(change, before, after) : '',
     });
   }
 
   /** A fast path for a heartbeat that changes nothing. Returns undefined if the full handling is needed. */
   #steadyHeartbeat(
     request: ConsumerHeartbeat,
-    now: Now,
-  ): Outcome<ConsumerHeartbeatAnswer> | undefined {
+    now: CoordinatorTime,
+  ): ConsumerGroupOutcome<ConsumerHeartbeatAnswer> | undefined {
     if (!saysNothingNew(request)) return undefined;
     const group = this.groups.get(request.group);
     if (group?.unconfirmed.has(request.memberId) === true) return undefined;
@@ -178,7 +191,7 @@ export class ConsumerGroups {
   }
 
   /** Extends a member's session. Returns undefined instead if the member must send a full heartbeat. */
-  renewSession(request: MemberInEpoch, now: Now): ConsumerHeartbeatAnswer | undefined {
+  renewSession(request: MemberInEpoch, now: CoordinatorTime): ConsumerHeartbeatAnswer | undefined {
     const group = this.groups.get(request.group);
     const member = group?.members.get(request.memberId);
     if (group === undefined || member === undefined) return undefined;
@@ -193,14 +206,14 @@ export class ConsumerGroups {
   /** Handles a member that closed its connection. Returns whether it is still in the group. */
   disconnected(
     { group, memberId }: Pick<ClaimedMembership, 'group' | 'memberId'>,
-    now: Now,
-  ): Outcome<boolean> {
+    now: CoordinatorTime,
+  ): ConsumerGroupOutcome<boolean> {
     this.sessions.disconnected(group, memberId, now.monotonicMs);
     const response = this.groups.get(group)?.members.has(memberId) === true;
     return { response, records: [], notices: [] };
   }
 
-  removeMember(request: RemoveMember, now: Now): Outcome<undefined> {
+  removeMember(request: RemoveMember, now: CoordinatorTime): ConsumerGroupOutcome<undefined> {
     const group = this.groups.get(request.group);
     if (group === undefined) throw unknownGroup(request.group);
     const { memberId, instanceId } = request;
@@ -221,16 +234,19 @@ export class ConsumerGroups {
   removeMembers(
     group: ConsumerGroup,
     memberIds: readonly string[],
-    now: Now,
+    now: CoordinatorTime,
     why = 'left',
-  ): Outcome<undefined> {
+  ): ConsumerGroupOutcome<undefined> {
     const change = new GroupChange(group, now);
     const reasons = memberIds.map((memberId) => `member ${memberId} ${why}`);
-    if (memberIds.length > 0) this.#remove(change, memberIds, listReasons(reasons));
+    if (memberIds.length > 0) this.#remove(change, memberIds, joinRebalanceReasons(reasons));
     return this.#outcome(change, undefined, undefined);
   }
 
-  #leave(request: ConsumerHeartbeat, now: Now): Outcome<ConsumerHeartbeatAnswer> {
+  #leave(
+    request: ConsumerHeartbeat,
+    now: CoordinatorTime,
+  ): ConsumerGroupOutcome<ConsumerHeartbeatAnswer> {
     const group = this.groups.get(request.group);
     if (group === undefined) throw unknownGroup(request.group);
     const change = new GroupChange(group, now);
@@ -266,7 +282,7 @@ export class ConsumerGroups {
           `group "${group}" already has ${change.before.members.size} members, as many as group.consumer.max.size allows`,
         );
       }
-      return newMember(memberId);
+      return newConsumerGroupMember(memberId);
     }
     // A KIP-848 static member announces a restart by leaving with epoch -2, but a classic one
     // cannot. So with the classic protocol, a join replaces the holder of its instance id at once.
@@ -290,13 +306,13 @@ export class ConsumerGroups {
         `instance id "${instanceId}" belongs to member ${member.id}, which is still there; try again when it has left or its session has ended`,
       );
     }
-    checkEpoch(member, memberEpoch, owned);
+    checkHeartbeatMemberEpoch(member, memberEpoch, owned);
     return member;
   }
 
   #reconcile(change: GroupChange, memberId: string, reported: Partitions | undefined): GroupMember {
-    const member = change.member(memberId) ?? newMember(memberId);
-    const assignment = reconcile(member.assignment, {
+    const member = change.member(memberId) ?? newConsumerGroupMember(memberId);
+    const assignment = reconcileMemberAssignment(member.assignment, {
       epoch: change.targetEpoch,
       target: change.target(memberId),
       reported,
@@ -383,10 +399,10 @@ export class ConsumerGroups {
       const compiled = this.#patterns.find(pattern);
       if (compiled === undefined) return;
       const found = this.groups.get(groupId)?.patterns.get(pattern);
-      search = new PatternSearch(groupId, pattern, compiled, found);
+      search = new TopicPatternSearch(groupId, pattern, compiled, found);
     }
     search.add(names);
-    if (change !== undefined) search.run(STEPS_PER_SLICE, this.#topics);
+    if (change !== undefined) search.run(REGEX_STEPS_PER_SLICE, this.#topics);
     if (change === undefined || !search.isComplete) this.#searches.add(search);
     else change.setPattern(pattern, new Set(search.found));
   }
@@ -429,7 +445,7 @@ export class ConsumerGroups {
       }
     }
     return (
-      hashTopics(topics.values(), unauthorizedTopics(change, topics.values())) !==
+      hashSubscribedTopics(topics.values(), unauthorizedTopics(change, topics.values())) !==
       change.before.topicsHash
     );
   }
@@ -445,7 +461,7 @@ export class ConsumerGroups {
    * Runs three tasks: expiring members, matching topic patterns, and checking for changed topics.
    * Once a task produces log records, the others wait for the next tick, when those are applied.
    */
-  tick(now: Now): Outcome<undefined> {
+  tick(now: CoordinatorTime): ConsumerGroupOutcome<undefined> {
     const steps = [this.#expire(now), this.#continueSearch(now), this.#checkTopics(now)];
     const records: CoordinatorRecord[] = [];
     const notices: HeartbeatNowNotice[] = [];
@@ -462,7 +478,7 @@ export class ConsumerGroups {
     return { response: undefined, records, notices };
   }
 
-  *#expire(now: Now): Generator<Outcome<undefined>> {
+  *#expire(now: CoordinatorTime): Generator<ConsumerGroupOutcome<undefined>> {
     for (;;) {
       const expiries = this.sessions.expired(now.monotonicMs);
       const [first] = expiries;
@@ -490,15 +506,15 @@ export class ConsumerGroups {
           continue;
         }
         removed.push(memberId);
-        reasons.push(whyRemoved(member, expiry));
+        reasons.push(memberRemovalReason(member, expiry));
       }
-      if (removed.length > 0) this.#remove(change, removed, listReasons(reasons));
+      if (removed.length > 0) this.#remove(change, removed, joinRebalanceReasons(reasons));
       yield this.#outcome(change, undefined, undefined);
     }
   }
 
-  *#continueSearch(now: Now): Generator<Outcome<undefined>> {
-    let left = STEPS_PER_SLICE;
+  *#continueSearch(now: CoordinatorTime): Generator<ConsumerGroupOutcome<undefined>> {
+    let left = REGEX_STEPS_PER_SLICE;
     for (const search of this.#searches) {
       left = search.run(left, this.#topics);
       if (!search.isComplete) return;
@@ -515,7 +531,7 @@ export class ConsumerGroups {
     }
   }
 
-  *#checkTopics(now: Now): Generator<Outcome<undefined>> {
+  *#checkTopics(now: CoordinatorTime): Generator<ConsumerGroupOutcome<undefined>> {
     let left = GROUPS_PER_SLICE;
     for (const [groupId, reason] of this.#toCheck) {
       if (left-- <= 0) return;
@@ -533,7 +549,7 @@ export class ConsumerGroups {
 
   /** Applies a record. Returns false if its type does not belong to consumer groups. */
   replay(type: number, record: CoordinatorRecord): boolean {
-    const replay = CONSUMER_GROUP_REPLAYS.get(type);
+    const replay = CONSUMER_GROUP_RECORD_APPLIERS.get(type);
     if (replay === undefined) return false;
     const group = replay(record, (id, isDeletion) => {
       const known = this.groups.get(id);
@@ -548,7 +564,7 @@ export class ConsumerGroups {
   }
 
   /** Called after the coordinator has loaded its log. Restarts the session timeout of every member. */
-  loaded(now: Now): void {
+  loaded(now: CoordinatorTime): void {
     for (const group of this.groups.values()) {
       for (const { id, assignment, facts } of group.members.values()) {
         this.sessions.extend(group.id, id, now.monotonicMs, facts.classic?.sessionTimeoutMs);
@@ -558,7 +574,7 @@ export class ConsumerGroups {
       const watch = RebalanceTracker.resume(group);
       if (!watch.isIdle) this.#watches.set(group.id, watch);
       if (group.members.size === 0) continue;
-      if (areAllClassic(group.members.values())) this.onlyClassic.add(group.id);
+      if (areAllMembersClassic(group.members.values())) this.onlyClassic.add(group.id);
       this.#toCheck.set(group.id, 'topics changed while the group had no coordinator');
       for (const pattern of patternsOf(group)) {
         this.#search(group.id, pattern, this.#topics.names());
@@ -570,7 +586,7 @@ export class ConsumerGroups {
     change: GroupChange,
     caller: string | undefined,
     response: Response,
-  ): Outcome<Response> {
+  ): ConsumerGroupOutcome<Response> {
     const { id: group } = change.before;
     const notices: HeartbeatNowNotice[] = [];
     const watch = change.movesPartitions ? this.#watches.get(group) : undefined;
@@ -580,7 +596,7 @@ export class ConsumerGroups {
       }
       if (watch.isIdle) this.#watches.delete(group);
     }
-    if (areAllClassic(change.members())) this.onlyClassic.add(group);
+    if (areAllMembersClassic(change.members())) this.onlyClassic.add(group);
     return { response, records: change.records(), notices };
   }
 
@@ -626,7 +642,7 @@ function hasReaders(members: Iterable<GroupMember>, pattern: string): boolean {
 }
 
 /** Whether there is at least one member, and all members use the classic protocol. */
-export function areAllClassic(members: Iterable<GroupMember>): boolean {
+export function areAllMembersClassic(members: Iterable<GroupMember>): boolean {
   let isAny = false;
   for (const { facts } of members) {
     if (facts.classic === undefined) return false;

@@ -5,9 +5,9 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Actor } from '@relevo/base/rights';
 import type { ReaderReport } from '@relevo/domain/reader-report';
-import type { ShardMarker, ShardProducer } from '../shard.ts';
+import type { ShardTransactionMarker, ShardProducer } from '../shard.ts';
 import type { Caller, ClaimedMembership } from './callers.ts';
-import type { ClassicCalls } from './classic-calls.ts';
+import type { ClassicGroupCalls } from './classic-calls.ts';
 import type { ShareGroupCalls } from './share-calls.ts';
 import type { TopicPartitions } from './topic-catalog.ts';
 
@@ -74,7 +74,7 @@ export interface OffsetToCommit extends CommittedOffset {
   readonly canBeMark?: boolean;
 }
 
-export interface OffsetRefusal {
+export interface OffsetCommitRefusal {
   readonly topic: string;
   readonly partition: number;
   readonly code: ErrorCode;
@@ -100,7 +100,7 @@ export interface OffsetCopyRound {
   readonly round: string;
 }
 
-export interface CopyOffsets extends OffsetCopyRound {
+export interface CopyMirroredOffsetsRequest extends OffsetCopyRound {
   readonly group: string;
   readonly topicId: string;
   /** The group's committed offsets in the source cluster. -1 deletes an offset (from metadata.version 17 on). */
@@ -167,7 +167,7 @@ export interface MemberDescription {
   readonly classic: { readonly metadata: Uint8Array; readonly assignment: Uint8Array } | undefined;
 }
 
-export interface PartitionDescription {
+export interface GroupPartitionDescription {
   readonly topic: string;
   readonly partition: number;
   /** The member that owns the partition, if any. */
@@ -205,7 +205,7 @@ export interface GroupDescription extends GroupSummary {
   readonly assignor: string;
   readonly members: readonly MemberDescription[];
   /** The partitions that are assigned or have a committed offset. */
-  readonly partitions: readonly PartitionDescription[];
+  readonly partitions: readonly GroupPartitionDescription[];
   /** The last 100 rebalances, newest first. */
   readonly rebalances: readonly RebalanceDescription[];
 }
@@ -218,7 +218,7 @@ export interface RemoveMember {
 }
 
 /** The lowest committed offset of a partition among one coordinator's groups, and the group that has it. */
-export interface LowestOffset {
+export interface LowestCommittedOffset {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
@@ -227,30 +227,36 @@ export interface LowestOffset {
 
 export type MemberInEpoch = Pick<ClaimedMembership, 'group' | 'memberId' | 'memberEpoch'>;
 /** One answer for each member. Undefined means that the member must send a full heartbeat. */
-export type RenewalAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
+export type MemberRenewalAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
 
 /** Every call with its request and response. */
-export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
+export interface GroupCalls extends ClassicGroupCalls, ShareGroupCalls {
   readonly consumerHeartbeat: [ConsumerHeartbeat, ConsumerHeartbeatAnswer];
   /** Reports that a member closed its connection, which starts its disconnect grace period. */
   readonly memberDisconnected: [MemberInEpoch, boolean];
   /** Extends the sessions of members that have reached their target assignment, and changes nothing else. */
-  readonly renewMembers: [readonly MemberInEpoch[], RenewalAnswers];
-  readonly commitOffsets: [CommitOffsets, readonly OffsetRefusal[]];
-  readonly commitInTransaction: [CommitInTransaction, readonly OffsetRefusal[]];
+  readonly renewMembers: [readonly MemberInEpoch[], MemberRenewalAnswers];
+  readonly commitOffsets: [CommitOffsets, readonly OffsetCommitRefusal[]];
+  readonly commitInTransaction: [CommitInTransaction, readonly OffsetCommitRefusal[]];
   /** Writes a transaction marker, which commits or aborts the producer's pending offsets at this coordinator. */
-  readonly writeMarker: [ShardMarker & { readonly transactionVersion: number }, undefined];
+  readonly writeMarker: [
+    ShardTransactionMarker & { readonly transactionVersion: number },
+    undefined,
+  ];
   readonly beginOffsetRound: [OffsetCopyRound, undefined];
   /** Stores offsets that a mirror has copied. Returns warnings about those that were not applied. */
-  readonly copyOffsets: [CopyOffsets, readonly string[]];
+  readonly copyOffsets: [CopyMirroredOffsetsRequest, readonly string[]];
   readonly fetchOffsets: [FetchOffsets, readonly FetchedOffset[]];
-  readonly deleteOffsets: [DeleteOffsets, readonly OffsetRefusal[]];
+  readonly deleteOffsets: [DeleteOffsets, readonly OffsetCommitRefusal[]];
   readonly listGroups: [undefined, readonly GroupSummary[]];
   readonly describeGroup: [{ readonly group: string }, GroupDescription];
   readonly deleteGroup: [{ readonly group: string }, undefined];
   readonly removeMember: [RemoveMember, undefined];
   /** Returns each partition's lowest committed offset over all groups. Partitions that no group uses are omitted. */
-  readonly lowestOffsets: [{ readonly topics: ReadonlySet<string> }, readonly LowestOffset[]];
+  readonly lowestOffsets: [
+    { readonly topics: ReadonlySet<string> },
+    readonly LowestCommittedOffset[],
+  ];
 }
 
 /** The member should send a heartbeat now, because its assignment has changed. */

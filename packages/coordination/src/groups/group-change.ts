@@ -4,18 +4,18 @@
  */
 import { assert } from '@relevo/base/assert';
 import { actorKey } from '@relevo/base/rights';
-import type { CoordinatorRecord, Now } from '../shard.ts';
-import type { GroupUpgrade, ConsumerGroup, GroupMember } from './consumer-group.ts';
+import type { CoordinatorRecord, CoordinatorTime } from '../shard.ts';
+import type { ClassicGroupUpgrade, ConsumerGroup, GroupMember } from './consumer-group.ts';
 import { holdsPartition } from './consumer-group.ts';
 import {
   assignmentRecord,
-  epochRecord,
+  groupEpochRecord,
   memberMetadataRecord,
-  joinRecord,
-  patternRecord,
+  memberJoinRecord,
+  subscriptionPatternRecord,
   rebalanceRecord,
-  targetEpochRecord,
-  targetRecord,
+  targetAssignmentEpochRecord,
+  targetAssignmentRecord,
 } from './consumer-group-records.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
 import { NO_PARTITIONS, eachPartition, hasPartition, samePartitions } from './partitions.ts';
@@ -23,7 +23,7 @@ import type { Rebalance } from './rebalance-history.ts';
 
 export class GroupChange {
   readonly before: ConsumerGroup;
-  readonly now: Now;
+  readonly now: CoordinatorTime;
   epoch: number;
   targetEpoch: number;
   topicsHash: number;
@@ -36,7 +36,7 @@ export class GroupChange {
   readonly #rebalances = new Map<number, Rebalance | undefined>();
   readonly #successors = new Map<string, string>();
 
-  constructor(before: ConsumerGroup, now: Now) {
+  constructor(before: ConsumerGroup, now: CoordinatorTime) {
     this.before = before;
     this.now = now;
     this.epoch = before.epoch;
@@ -45,7 +45,7 @@ export class GroupChange {
   }
 
   /** Adds the members of an upgraded classic group, which keep their partitions. */
-  startWith({ epoch, members }: GroupUpgrade): void {
+  startWith({ epoch, members }: ClassicGroupUpgrade): void {
     this.epoch = epoch;
     this.targetEpoch = epoch;
     for (const member of members) {
@@ -181,7 +181,7 @@ export class GroupChange {
       if (member !== undefined || !members.has(memberId)) continue;
       records.push(
         assignmentRecord(groupId, memberId, undefined),
-        joinRecord(groupId, memberId, undefined),
+        memberJoinRecord(groupId, memberId, undefined),
         memberMetadataRecord(groupId, memberId, undefined),
       );
     }
@@ -195,23 +195,23 @@ export class GroupChange {
         member.joinedMs !== before?.joinedMs ||
         actorKey(member.actor) !== actorKey(before.actor)
       ) {
-        records.push(joinRecord(groupId, memberId, member));
+        records.push(memberJoinRecord(groupId, memberId, member));
       }
     }
     for (const [pattern, topics] of this.#patterns) {
       if (topics === undefined && !this.before.patterns.has(pattern)) continue;
-      records.push(patternRecord(groupId, pattern, topics, this.now.wallMs));
+      records.push(subscriptionPatternRecord(groupId, pattern, topics, this.now.wallMs));
     }
     if (this.epoch !== this.before.epoch || this.topicsHash !== this.before.topicsHash) {
-      records.push(epochRecord(groupId, this));
+      records.push(groupEpochRecord(groupId, this));
     }
     for (const [memberId, target] of this.#targets) {
       const before = this.before.targets.get(memberId);
       const isSame = target === undefined ? before === undefined : samePartitions(target, before);
-      if (!isSame) records.push(targetRecord(groupId, memberId, target));
+      if (!isSame) records.push(targetAssignmentRecord(groupId, memberId, target));
     }
     if (this.targetEpoch !== this.before.targetEpoch) {
-      records.push(targetEpochRecord(groupId, this.targetEpoch, this.now.wallMs));
+      records.push(targetAssignmentEpochRecord(groupId, this.targetEpoch, this.now.wallMs));
     }
     for (const [memberId, member] of this.#members) {
       if (member !== undefined && member.assignment !== members.get(memberId)?.assignment) {

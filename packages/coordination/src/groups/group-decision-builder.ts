@@ -1,29 +1,35 @@
 /** Collects the log records, replies and member notifications that result from one request or timer event. */
 import type { ApiError } from '@relevo/base/errors';
-import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '../shard.ts';
-import type { JoinGroupAnswer, LeftMember, SyncGroupAnswer } from './classic-calls.ts';
-import type { Outcome } from './consumer-groups.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  CoordinatorDecision,
+  CoordinatorTime,
+  CoordinatorReply,
+} from '../shard.ts';
+import type { JoinGroupAnswer, LeaveGroupMemberResult, SyncGroupAnswer } from './classic-calls.ts';
+import type { ConsumerGroupOutcome } from './consumer-groups.ts';
 import type { ConsumerHeartbeatAnswer, HeartbeatNowNotice } from './group-calls.ts';
 
 type Answer =
   | ConsumerHeartbeatAnswer
   | JoinGroupAnswer
   | SyncGroupAnswer
-  | readonly LeftMember[]
+  | readonly LeaveGroupMemberResult[]
   | undefined;
 
 export class GroupDecisionBuilder {
-  readonly now: Now;
+  readonly now: CoordinatorTime;
   readonly records: CoordinatorRecord[] = [];
-  readonly replies: Reply<Answer>[] = [];
+  readonly replies: CoordinatorReply<Answer>[] = [];
   readonly notices: HeartbeatNowNotice[] = [];
 
-  constructor(now: Now) {
+  constructor(now: CoordinatorTime) {
     this.now = now;
   }
 
   /** Adds the result of a consumer group request: its log records, member notifications and response. */
-  addOutcome(call: CallId, { response, records, notices }: Outcome<Answer>): void {
+  addOutcome(call: CallId, { response, records, notices }: ConsumerGroupOutcome<Answer>): void {
     this.records.push(...records);
     this.notices.push(...notices);
     this.answer(call, response);
@@ -37,7 +43,7 @@ export class GroupDecisionBuilder {
     return this.records.length === 0 && this.replies.length === 0;
   }
 
-  decision(): Decision<Answer, HeartbeatNowNotice> {
+  decision(): CoordinatorDecision<Answer, HeartbeatNowNotice> {
     return { records: this.records, replies: this.replies, notices: this.notices };
   }
 

@@ -57,7 +57,7 @@ export class GroupDeletions {
   }
 
   #checkEmpty(group: string): void {
-    checkEmpty(group, this.#deps.memberCount(group));
+    checkGroupHasNoMembers(group, this.#deps.memberCount(group));
   }
 
   #step(group: string, call: CallId, turn: GroupDecisionBuilder): void {
@@ -74,7 +74,7 @@ export class GroupDeletions {
   }
 }
 
-export function checkEmpty(group: string, count: number): void {
+export function checkGroupHasNoMembers(group: string, count: number): void {
   if (count === 0) return;
   const members = count === 1 ? '1 member' : `${count} members`;
   throw new ApiError('NON_EMPTY_GROUP', `group "${group}" has ${members}; stop them first`);

@@ -1,18 +1,23 @@
-import { assignmentOf } from './classic-upgrade.ts';
+import { encodeClassicAssignment } from './classic-upgrade.ts';
 import type { CommittedOffsets } from './committed-offsets.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
 import type {
   GroupDescription,
   GroupSummary,
   MemberDescription,
-  PartitionDescription,
+  GroupPartitionDescription,
 } from './group-calls.ts';
 import type { MemberSessions } from './member-sessions.ts';
-import { addPartition, eachPartition, inOrder, listPartitions } from './partitions.ts';
+import {
+  addPartition,
+  eachPartition,
+  sortedPartitionNumbers,
+  listPartitions,
+} from './partitions.ts';
 import type { Partitions } from './partitions.ts';
 import { KEPT_ACROSS_PROTOCOLS_REASON } from './reasons.ts';
 import { preferredAssignor } from './rebalance.ts';
-import { liveNameOf, storageNameOf } from './topic-catalog.ts';
+import { liveTopicNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 interface DescriptionDeps {
@@ -20,7 +25,7 @@ interface DescriptionDeps {
   readonly committed: CommittedOffsets;
 }
 
-export const summaryOf = (group: ConsumerGroup): GroupSummary => ({
+export const consumerGroupSummary = (group: ConsumerGroup): GroupSummary => ({
   group: group.id,
   type: 'consumer',
   state: group.state,
@@ -28,7 +33,7 @@ export const summaryOf = (group: ConsumerGroup): GroupSummary => ({
   protocolType: 'consumer',
 });
 
-export const offsetsSummary = (group: string): GroupSummary => ({
+export const offsetsOnlyGroupSummary = (group: string): GroupSummary => ({
   group,
   type: 'offsets',
   state: 'Empty',
@@ -36,8 +41,11 @@ export const offsetsSummary = (group: string): GroupSummary => ({
   protocolType: '',
 });
 
-export const describeOffsets = (group: string, deps: DescriptionDeps): GroupDescription => ({
-  ...offsetsSummary(group),
+export const describeOffsetsOnlyGroup = (
+  group: string,
+  deps: DescriptionDeps,
+): GroupDescription => ({
+  ...offsetsOnlyGroupSummary(group),
   epoch: 0,
   assignor: '',
   members: [],
@@ -51,7 +59,7 @@ export const describeConsumerGroup = (
   nowMs: number,
   deps: DescriptionDeps,
 ): GroupDescription => ({
-  ...summaryOf(group),
+  ...consumerGroupSummary(group),
   epoch: group.epoch,
   assignor: preferredAssignor(group.members.values()),
   members: describeMembers(group, sessions, nowMs, deps.topics),
@@ -80,7 +88,7 @@ const describeMembers = (
     ...sessions.reported(group.id, id),
     classic: facts.classic && {
       metadata: facts.classic.protocols[0]?.metadata ?? new Uint8Array(),
-      assignment: assignmentOf({ facts, assignment }, topics),
+      assignment: encodeClassicAssignment({ facts, assignment }, topics),
     },
   }));
 
@@ -101,7 +109,7 @@ function describePartitions(
   groupId: string,
   group: ConsumerGroup | undefined,
   { topics, committed }: DescriptionDeps,
-): PartitionDescription[] {
+): GroupPartitionDescription[] {
   const byTopic = new Map<string, Set<number>>();
   for (const target of group?.targets.values() ?? []) {
     for (const [topicId, partition] of eachPartition(target)) {
@@ -111,7 +119,7 @@ function describePartitions(
   }
   const offsets = committed.topics(groupId);
   for (const [storageName, topic] of offsets) {
-    const name = liveNameOf(topics, storageName);
+    const name = liveTopicNameOf(topics, storageName);
     if (name === undefined) continue;
     for (const partition of topic.partitions()) addPartition(byTopic, name, partition);
   }
@@ -119,7 +127,7 @@ function describePartitions(
   const beginsMs = group?.history.beginsMs ?? 0;
   return names.flatMap((topic) => {
     const topicId = topics.find(topic)?.topicId ?? '';
-    return inOrder(byTopic.get(topic) ?? []).map((partition) => {
+    return sortedPartitionNumbers(byTopic.get(topic) ?? []).map((partition) => {
       const move = group?.history.lastMove(topicId, partition);
       const committed = offsets.get(storageNameOf(topics, topic))?.get(partition);
       const memberId = group?.ownerOf(topicId, partition);

@@ -7,18 +7,18 @@
  *
  * An empty group takes the type of its next member. A conversion does not affect committed offsets.
  */
-import type { CallId, Now } from '../shard.ts';
-import type { ClassicSender, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
-import { checkJoin, tooLarge } from './classic-checks.ts';
+import type { CallId, CoordinatorTime } from '../shard.ts';
+import type { ClassicGroupSender, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
+import { checkJoinGroupRequest, groupTooLargeError } from './classic-checks.ts';
 import type { ClassicGroups } from './classic-groups.ts';
 import { ClassicMembers } from './classic-members.ts';
-import { GROUP_BYTES_MAX, bytesOf, classicGroupRecord } from './classic-records.ts';
+import { GROUP_BYTES_MAX, coordinatorRecordsBytes, classicGroupRecord } from './classic-records.ts';
 import type { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { downgradeToClassic, upgradeFromClassic } from './classic-upgrade.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
-import { groupDeletion } from './consumer-group-records.ts';
+import { consumerGroupTombstones } from './consumer-group-records.ts';
 import type { ConsumerGroups } from './consumer-groups.ts';
-import { areAllClassic } from './consumer-groups.ts';
+import { areAllMembersClassic } from './consumer-groups.ts';
 import { GroupChange } from './group-change.ts';
 import type { ConsumerHeartbeat, RemoveMember } from './group-calls.ts';
 import type { GroupSettings } from './group-settings.ts';
@@ -31,7 +31,7 @@ interface GroupMovesDeps {
   readonly newMemberId: () => string;
 }
 
-export class GroupMigrations {
+export class GroupProtocolMigrations {
   readonly #settings: GroupSettings;
   readonly #classic: ClassicGroups;
   readonly #consumers: ConsumerGroups;
@@ -57,8 +57,8 @@ export class GroupMigrations {
     }
     const upgrade = upgradeFromClassic(classic, this.#topics);
     const outcome = this.#consumers.heartbeat(request, now, { upgrade });
-    const bytes = bytesOf(outcome.records);
-    if (bytes > GROUP_BYTES_MAX) throw tooLarge(classic.id, bytes);
+    const bytes = coordinatorRecordsBytes(outcome.records);
+    if (bytes > GROUP_BYTES_MAX) throw groupTooLargeError(classic.id, bytes);
     this.#classic.removeForUpgrade(classic, turn);
     for (const { id, facts } of upgrade.members) {
       const timeoutMs = facts.classic?.sessionTimeoutMs;
@@ -68,7 +68,7 @@ export class GroupMigrations {
   }
 
   join(request: JoinGroup, call: CallId, turn: GroupDecisionBuilder): void {
-    checkJoin(request, this.#settings);
+    checkJoinGroupRequest(request, this.#settings);
     const consumer = this.#consumers.groups.get(request.group);
     if (consumer === undefined) {
       this.#classic.join(request, call, turn);
@@ -76,7 +76,7 @@ export class GroupMigrations {
       turn.addOutcome(call, this.#members.join(consumer, request, turn.now));
     } else {
       this.#classic.join(request, call, turn, consumer.epoch);
-      turn.records.unshift(...groupDeletion(consumer));
+      turn.records.unshift(...consumerGroupTombstones(consumer));
     }
   }
 
@@ -86,7 +86,7 @@ export class GroupMigrations {
     else turn.answer(call, this.#members.sync(consumer, request, turn.now));
   }
 
-  heartbeat(claim: ClassicSender, call: CallId, turn: GroupDecisionBuilder): void {
+  heartbeat(claim: ClassicGroupSender, call: CallId, turn: GroupDecisionBuilder): void {
     const consumer = this.#consumers.groups.get(claim.group);
     if (consumer === undefined) {
       this.#classic.heartbeat(claim, call, turn);
@@ -119,7 +119,7 @@ export class GroupMigrations {
       this.#consumers.onlyClassic.delete(groupId);
       const group = this.#consumers.groups.get(groupId);
       const isSmall = (group?.members.size ?? 0) <= this.#settings.classicMaxSize;
-      if (group !== undefined && isSmall && areAllClassic(group.members.values())) {
+      if (group !== undefined && isSmall && areAllMembersClassic(group.members.values())) {
         this.#downgrade(group, turn);
       }
     }
@@ -129,7 +129,8 @@ export class GroupMigrations {
     const classic = downgradeToClassic(group, this.#topics, turn.now.wallMs);
     const deletion = deletionWithMembers(group, turn.now);
     // If the downgrade does not fit into one batch, the group stays a consumer group.
-    if (bytesOf([...deletion, classicGroupRecord(classic)]) > GROUP_BYTES_MAX) return;
+    if (coordinatorRecordsBytes([...deletion, classicGroupRecord(classic)]) > GROUP_BYTES_MAX)
+      return;
     turn.records.push(...deletion);
     for (const memberId of group.members.keys()) {
       this.#consumers.sessions.removed(group.id, memberId);
@@ -138,8 +139,11 @@ export class GroupMigrations {
   }
 }
 
-function deletionWithMembers(group: ConsumerGroup, now: Now): ReturnType<typeof groupDeletion> {
+function deletionWithMembers(
+  group: ConsumerGroup,
+  now: CoordinatorTime,
+): ReturnType<typeof consumerGroupTombstones> {
   const change = new GroupChange(group, now);
   for (const memberId of group.members.keys()) change.remove(memberId);
-  return [...change.records(), ...groupDeletion(group)];
+  return [...change.records(), ...consumerGroupTombstones(group)];
 }

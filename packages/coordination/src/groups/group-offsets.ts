@@ -6,22 +6,28 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ZERO_UUID, partitionName } from '@relevo/base/ids';
-import { TEXT_BYTES_MAX } from '@relevo/base/limits';
+import { STORED_STRING_BYTES_MAX } from '@relevo/base/limits';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  encodeRecordKey,
-  encodeRecordValue,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  encodeCoordinatorRecordKey,
+  encodeCoordinatorRecordValue,
 } from '@relevo/kafka-protocol/coordinator-record';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import type { StateImport } from '../carried/entries.ts';
-import { recordOf } from '../record-of.ts';
-import { expiryMsOf } from '../shard.ts';
-import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
-import { importOffsets } from './imported-offsets.ts';
+import type { MirroredStateImport } from '../carried/entries.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
+import { expiryReferenceTimeMs } from '../shard.ts';
+import type {
+  CoordinatorRecord,
+  CoordinatorTime,
+  ReplayedRecordPosition,
+  ShardTransactionMarker,
+  CoordinatorRecordSteps,
+} from '../shard.ts';
+import { importMirroredGroupOffsets } from './imported-offsets.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import type {
@@ -30,17 +36,17 @@ import type {
   DeleteOffsets,
   FetchOffsets,
   FetchedOffset,
-  OffsetRefusal,
+  OffsetCommitRefusal,
   OffsetToCommit,
 } from './group-calls.ts';
 import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { MirroredOffsets } from './mirrored-offsets.ts';
-import { NEVER_MS, decodeOffset, encodeEpoch } from './offset-codec.ts';
-import { OFFSETS_ONLY_RULES } from './offset-rules.ts';
-import type { CommitCheck, OffsetRules } from './offset-rules.ts';
-import { PendingOffsets } from './pending-offsets.ts';
-import { liveNameOf, storageNameOf } from './topic-catalog.ts';
+import { NEVER_MS, decodeCommittedOffset, encodeOffsetLeaderEpoch } from './offset-codec.ts';
+import { OFFSETS_ONLY_GROUP_RULES } from './offset-rules.ts';
+import type { OffsetCommitCheck, GroupOffsetAccessRules } from './offset-rules.ts';
+import { PendingTransactionalOffsets } from './pending-offsets.ts';
+import { liveTopicNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** The largest size of the records of one offset commit, which must fit into one batch. */
@@ -61,7 +67,7 @@ interface GroupOffsetsDeps {
   readonly topics: TopicCatalog;
   readonly groupIds: () => Iterable<string>;
   /** Returns a group's rules for commits and expiry. They are valid until the group next changes. */
-  readonly rulesOf: (groupId: string) => OffsetRules;
+  readonly rulesOf: (groupId: string) => GroupOffsetAccessRules;
 }
 
 interface Recorded<Response> {
@@ -72,7 +78,7 @@ interface Recorded<Response> {
 export class GroupOffsets {
   readonly committed: CommittedOffsets = new CommittedOffsets();
   readonly mirrored: MirroredOffsets;
-  readonly #pending = new PendingOffsets();
+  readonly #pending = new PendingTransactionalOffsets();
   readonly #settings: GroupSettings;
   readonly #topics: TopicCatalog;
   readonly #deps: GroupOffsetsDeps;
@@ -113,10 +119,10 @@ export class GroupOffsets {
     });
   }
 
-  commit(request: CommitOffsets, now: Now): Recorded<readonly OffsetRefusal[]> {
+  commit(request: CommitOffsets, now: CoordinatorTime): Recorded<readonly OffsetCommitRefusal[]> {
     checkOffsetsGroupId(request.group);
     const check = this.#deps.rulesOf(request.group).checkCommit(request);
-    const refusals: OffsetRefusal[] = [];
+    const refusals: OffsetCommitRefusal[] = [];
     const records: CoordinatorRecord[] = [];
     const { retentionMs } = request;
     const expireTimestamp =
@@ -141,7 +147,7 @@ export class GroupOffsets {
       }
       const value = {
         offset: offset.offset,
-        leaderEpoch: encodeEpoch(offset.leaderEpoch, isPermanent, 'client'),
+        leaderEpoch: encodeOffsetLeaderEpoch(offset.leaderEpoch, isPermanent, 'client'),
         metadata: offset.metadata,
         commitTimestamp: now.wallMs,
         expireTimestamp,
@@ -151,8 +157,8 @@ export class GroupOffsets {
       if (version === EXPIRING_VERSION && !bindings.has(topic))
         bindings.set(topic, this.#topicIdRecords(key, value));
       const record = {
-        key: encodeRecordKey(offsetCommitRecord, key),
-        value: encodeRecordValue(offsetCommitRecord, value, version),
+        key: encodeCoordinatorRecordKey(offsetCommitRecord, key),
+        value: encodeCoordinatorRecordValue(offsetCommitRecord, value, version),
       };
       bytes += RECORD_OVERHEAD + record.key.length + record.value.length;
       records.push(record);
@@ -178,12 +184,12 @@ export class GroupOffsets {
     const tombstones = ofDeleted
       .filter((partition) => !this.#pending.has({ ...key, partition }))
       .map((partition) => tombstone(key.group, key.topic, partition));
-    return [...tombstones, recordOf(offsetCommitRecord, key, value)];
+    return [...tombstones, encodeCoordinatorRecord(offsetCommitRecord, key, value)];
   }
 
   #refusalOf(
     { topic, topicId = '', partition, offset, leaderEpoch, metadata, canBeMark }: OffsetToCommit,
-    check: CommitCheck,
+    check: OffsetCommitCheck,
   ): { readonly code: ErrorCode; readonly message: string } | undefined {
     const found = this.#topics.find(topic);
     if (found === undefined || !isPartition(partition, found.partitionCount)) {
@@ -206,16 +212,19 @@ export class GroupOffsets {
       return { code: 'OFFSET_METADATA_TOO_LARGE', message };
     }
     // UTF-8 needs at most 3 bytes per UTF-16 unit, so short strings need not be encoded to check.
-    if (3 * metadata.length > TEXT_BYTES_MAX && utf8Encode(metadata).length > TEXT_BYTES_MAX) {
-      const message = `the metadata is too long: up to ${TEXT_BYTES_MAX} bytes can be stored`;
+    if (
+      3 * metadata.length > STORED_STRING_BYTES_MAX &&
+      utf8Encode(metadata).length > STORED_STRING_BYTES_MAX
+    ) {
+      const message = `the metadata is too long: up to ${STORED_STRING_BYTES_MAX} bytes can be stored`;
       return { code: 'OFFSET_METADATA_TOO_LARGE', message };
     }
     const stale = check(found.topicId, partition);
     return stale === undefined ? undefined : { code: 'STALE_MEMBER_EPOCH', message: stale };
   }
 
-  importState(adoption: StateImport): Steps {
-    return importOffsets(adoption, this.committed, this.#pending);
+  importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+    return importMirroredGroupOffsets(adoption, this.committed, this.#pending);
   }
 
   fetch(request: FetchOffsets): readonly FetchedOffset[] {
@@ -225,7 +234,7 @@ export class GroupOffsets {
     const wanted =
       request.topics ??
       [...topics.keys()]
-        .flatMap((stored) => liveNameOf(this.#topics, stored) ?? [])
+        .flatMap((stored) => liveTopicNameOf(this.#topics, stored) ?? [])
         .map((topic) => ({ topic, partitions: [] as number[] }));
     const found: CommittedOffset[] = [];
     for (const { topic, partitions } of wanted) {
@@ -236,7 +245,7 @@ export class GroupOffsets {
         if (stored === undefined) continue;
         const { offset, metadata, expiresMs } = stored;
         const isMarked = request.marksPermanent === true && expiresMs === NEVER_MS;
-        const leaderEpoch = encodeEpoch(stored.leaderEpoch, isMarked, 'client');
+        const leaderEpoch = encodeOffsetLeaderEpoch(stored.leaderEpoch, isMarked, 'client');
         found.push({ topic, partition, offset, leaderEpoch, metadata });
       }
     }
@@ -248,7 +257,7 @@ export class GroupOffsets {
     { group, topics }: FetchOffsets,
   ): readonly FetchedOffset[] {
     const pending = this.#pending.keysOf(group).flatMap((key) => {
-      const topic = liveNameOf(this.#topics, key.topic);
+      const topic = liveTopicNameOf(this.#topics, key.topic);
       return topic === undefined ? [] : [{ ...key, topic }];
     });
     if (pending.length === 0) return found;
@@ -278,12 +287,12 @@ export class GroupOffsets {
     return current !== undefined && !offsets.isOf(current);
   }
 
-  delete({ group, topics }: DeleteOffsets): Recorded<readonly OffsetRefusal[]> {
+  delete({ group, topics }: DeleteOffsets): Recorded<readonly OffsetCommitRefusal[]> {
     checkGroupId(group);
     const rules = this.#deps.rulesOf(group);
-    if (rules === OFFSETS_ONLY_RULES && !this.committed.has(group)) throw unknownGroup(group);
+    if (rules === OFFSETS_ONLY_GROUP_RULES && !this.committed.has(group)) throw unknownGroup(group);
     rules.checkDelete();
-    const refusals: OffsetRefusal[] = [];
+    const refusals: OffsetCommitRefusal[] = [];
     const records: CoordinatorRecord[] = [];
     for (const { topic, partitions } of topics) {
       const stored = storageNameOf(this.#topics, topic);
@@ -317,7 +326,7 @@ export class GroupOffsets {
     return this.#sweep === undefined ? this.#nextSweepMs : 0;
   }
 
-  loaded(now: Now): void {
+  loaded(now: CoordinatorTime): void {
     // Some loaded offsets have no topic id, because they use an old record version without that
     // field. Assume that they belong to the topic that has that name now.
     for (const group of this.committed.groupIds()) {
@@ -340,7 +349,7 @@ export class GroupOffsets {
   }
 
   /** Checks the next chunk of committed offsets for expiry, and returns the records to write. */
-  tick(now: Now): readonly CoordinatorRecord[] {
+  tick(now: CoordinatorTime): readonly CoordinatorRecord[] {
     if (this.#sweep === undefined) {
       if (now.monotonicMs < this.#nextSweepMs) return [];
       this.#lastSweepMs = now.monotonicMs;
@@ -361,7 +370,10 @@ export class GroupOffsets {
    * Kafka, a group that had no offsets to begin with is deleted only by the periodic check
    * (`isRegular`), not by the extra check after a topic deletion.
    */
-  *#expired(now: Now, isRegular: boolean): Generator<readonly CoordinatorRecord[], void> {
+  *#expired(
+    now: CoordinatorTime,
+    isRegular: boolean,
+  ): Generator<readonly CoordinatorRecord[], void> {
     let records: CoordinatorRecord[] = [];
     let checked = 0;
     for (const group of this.#deps.groupIds()) {
@@ -378,7 +390,7 @@ export class GroupOffsets {
         }
         // Skip partitions with an offset commit in an open transaction: a tombstone would cancel
         // it.
-        const expired = this.#expiredOf(topic, offsets, rules, expiryMsOf(now)).filter(
+        const expired = this.#expiredOf(topic, offsets, rules, expiryReferenceTimeMs(now)).filter(
           (partition) => !this.#pending.has({ group, topic, partition }),
         );
         for (const partition of expired) records.push(tombstone(group, topic, partition));
@@ -401,12 +413,12 @@ export class GroupOffsets {
   #expiredOf(
     storageName: string,
     offsets: TopicOffsets,
-    rules: OffsetRules,
+    rules: GroupOffsetAccessRules,
     nowMs: number,
   ): number[] {
     const owner = this.#topics.findByStorageName(storageName);
     if (owner && this.#topics.isHidden(owner.topicId)) return [];
-    const topic = liveNameOf(this.#topics, storageName);
+    const topic = liveTopicNameOf(this.#topics, storageName);
     const isGone = topic === undefined || this.#isOfOldTopic(topic, offsets);
     if (isGone) return [...offsets.partitions()];
     if (rules.subscribesTo(topic) || this.#topics.isMirrored?.(owner?.topicId ?? '') === true)
@@ -416,7 +428,12 @@ export class GroupOffsets {
     );
   }
 
-  #isExpired(offsets: TopicOffsets, partition: number, rules: OffsetRules, nowMs: number): boolean {
+  #isExpired(
+    offsets: TopicOffsets,
+    partition: number,
+    rules: GroupOffsetAccessRules,
+    nowMs: number,
+  ): boolean {
     const stored = offsets.get(partition);
     if (stored === undefined || offsets.originOf(partition) !== 'client') return false;
     if (stored.expiresMs >= 0) return nowMs >= stored.expiresMs;
@@ -427,9 +444,9 @@ export class GroupOffsets {
 
   // ---------------------------------------------------------------------------------------------- state
 
-  replay(record: CoordinatorRecord, { producerId }: ReplayedAt): void {
-    const key = decodeRecordKey(offsetCommitRecord, record.key);
-    const value = record.value && decodeRecordValue(offsetCommitRecord, record.value);
+  replay(record: CoordinatorRecord, { producerId }: ReplayedRecordPosition): void {
+    const key = decodeCoordinatorRecordKey(offsetCommitRecord, record.key);
+    const value = record.value && decodeCoordinatorRecordValue(offsetCommitRecord, record.value);
     if (producerId >= 0 && value !== null) {
       this.#pending.add({ producerId, key, value });
       return;
@@ -438,7 +455,7 @@ export class GroupOffsets {
     this.#apply(key, value);
   }
 
-  replayMarker({ producerId, result }: ShardMarker): void {
+  replayMarker({ producerId, result }: ShardTransactionMarker): void {
     for (const { key, value } of this.#pending.end(producerId, result)) this.#apply(key, value);
   }
 
@@ -465,7 +482,7 @@ export class GroupOffsets {
       }
       offsets.resetForNewTopic(value.topicId);
     }
-    offsets.set(partition, decodeOffset(value));
+    offsets.set(partition, decodeCommittedOffset(value));
   }
 }
 
@@ -473,4 +490,4 @@ const isPartition = (partition: number, count: number): boolean =>
   Number.isInteger(partition) && partition >= 0 && partition < count;
 
 const tombstone = (group: string, topic: string, partition: number): CoordinatorRecord =>
-  recordOf(offsetCommitRecord, { group, topic, partition }, undefined);
+  encodeCoordinatorRecord(offsetCommitRecord, { group, topic, partition }, undefined);

@@ -7,31 +7,31 @@
  *            └─ GroupOffsets     committed offsets
  */
 import { ApiError } from '@relevo/base/errors';
-import type { StateSizes } from '@relevo/base/state-budgets';
-import { recordType } from '@relevo/kafka-protocol/coordinator-record';
+import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
+import { coordinatorRecordType } from '@relevo/kafka-protocol/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import type { StateImport, StateImporter } from '../carried/entries.ts';
-import { ShardProducers } from '../shard-producers.ts';
+import type { MirroredStateImport, MirroredStateImporter } from '../carried/entries.ts';
+import { ShardTransactionProducers } from '../shard-producers.ts';
 import type {
   CallId,
   CallRefusal,
   CoordinatorRecord,
-  Decision,
-  CreatedState,
-  Now,
-  ReplayedAt,
+  CoordinatorDecision,
+  CreatedCoordinatorState,
+  CoordinatorTime,
+  ReplayedRecordPosition,
   RequestOf,
-  Shard,
-  Steps,
-  ShardMarker,
+  CoordinatorStateShard,
+  CoordinatorRecordSteps,
+  ShardTransactionMarker,
 } from '../shard.ts';
-import { EMPTY_DECISION } from '../shard.ts';
-import type { ClassicCalls } from './classic-calls.ts';
-import { classicSummary, describeClassicGroup } from './classic-descriptions.ts';
+import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
+import type { ClassicGroupCalls } from './classic-calls.ts';
+import { classicGroupSummary, describeClassicGroup } from './classic-descriptions.ts';
 import { ClassicGroups } from './classic-groups.ts';
 import { classicOffsetRules } from './classic-offset-rules.ts';
 import { classicGroupDeletion } from './classic-records.ts';
-import { groupDeletion } from './consumer-group-records.ts';
+import { consumerGroupTombstones } from './consumer-group-records.ts';
 import { ConsumerGroups } from './consumer-groups.ts';
 import type {
   GroupCalls,
@@ -42,23 +42,23 @@ import type {
 import { GroupDeletions } from './group-deletions.ts';
 import {
   describeConsumerGroup,
-  describeOffsets,
-  offsetsSummary,
-  summaryOf,
+  describeOffsetsOnlyGroup,
+  offsetsOnlyGroupSummary,
+  consumerGroupSummary,
 } from './group-descriptions.ts';
-import { GroupMigrations } from './group-migrations.ts';
+import { GroupProtocolMigrations } from './group-migrations.ts';
 import { GroupOffsets } from './group-offsets.ts';
 import type { GroupSettings } from './group-settings.ts';
 import { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
-import { lowestOffsets } from './lowest-offsets.ts';
-import type { LiveGroup } from './lowest-offsets.ts';
-import type { OffsetRules } from './offset-rules.ts';
-import { OFFSETS_ONLY_RULES, consumerOffsetRules } from './offset-rules.ts';
+import { lowestCommittedOffsets } from './lowest-offsets.ts';
+import type { GroupWithSubscribedTopics } from './lowest-offsets.ts';
+import type { GroupOffsetAccessRules } from './offset-rules.ts';
+import { OFFSETS_ONLY_GROUP_RULES, consumerOffsetRules } from './offset-rules.ts';
 import { isShareCall } from './share-calls.ts';
 import { SHARE_RECORD_TYPES } from './share-group.ts';
 import { ShareGroups } from './share-groups.ts';
-import type { ShareTimes } from './share-groups.ts';
+import type { ShareHeartbeatTiming } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 import type { MayDescribe } from './topic-visibility.ts';
 
@@ -73,7 +73,7 @@ export type GroupResponse = GroupCalls[GroupCallKind][1];
 /** The requests whose reply can be delayed, or that can complete other waiting requests. */
 type TurnRequest = Extract<
   GroupRequest,
-  { readonly kind: keyof ClassicCalls | 'consumerHeartbeat' | 'removeMember' | 'deleteGroup' }
+  { readonly kind: keyof ClassicGroupCalls | 'consumerHeartbeat' | 'removeMember' | 'deleteGroup' }
 >;
 
 export interface GroupShardDeps {
@@ -81,26 +81,28 @@ export interface GroupShardDeps {
   /** Returns a random UUID for the id of a new member of a classic group. */
   readonly newMemberId: () => string;
   /** Returns the session timeout and the heartbeat interval that are configured for a share group. */
-  readonly shareTimes: (group: string) => ShareTimes;
+  readonly shareTimes: (group: string) => ShareHeartbeatTiming;
   readonly mayDescribe: MayDescribe;
 }
 
-type GroupDecision = Decision<GroupResponse, HeartbeatNowNotice>;
+type GroupDecision = CoordinatorDecision<GroupResponse, HeartbeatNowNotice>;
 
 interface Result extends Partial<Omit<GroupDecision, 'replies'>> {
   readonly response: GroupResponse;
 }
 
 export class GroupShard
-  implements Shard<GroupRequest, GroupResponse, HeartbeatNowNotice>, StateImporter
+  implements
+    CoordinatorStateShard<GroupRequest, GroupResponse, HeartbeatNowNotice>,
+    MirroredStateImporter
 {
   readonly #topics: TopicCatalog;
   readonly #consumers: ConsumerGroups;
   readonly #classic: ClassicGroups;
   readonly #shares: ShareGroups;
-  readonly #moves: GroupMigrations;
+  readonly #moves: GroupProtocolMigrations;
   readonly #offsets: GroupOffsets;
-  readonly #producers = new ShardProducers();
+  readonly #producers = new ShardTransactionProducers();
   readonly #deletions: GroupDeletions;
 
   #isLoading = true;
@@ -120,7 +122,7 @@ export class GroupShard
         this.#offsets.committed.has(id),
     });
     const parts = { classic: this.#classic, consumers: this.#consumers };
-    this.#moves = new GroupMigrations(settings, { ...deps, ...parts });
+    this.#moves = new GroupProtocolMigrations(settings, { ...deps, ...parts });
     this.#offsets = new GroupOffsets(settings, {
       topics,
       groupIds: () => this.#groupIds(),
@@ -133,14 +135,14 @@ export class GroupShard
     });
   }
 
-  handle(request: GroupRequest, call: CallId, now: Now): GroupDecision {
+  handle(request: GroupRequest, call: CallId, now: CoordinatorTime): GroupDecision {
     try {
       this.#checkType(request);
       return this.#decide(request, call, now);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       const refusal: CallRefusal = { code: error.code, message: error.message };
-      return { ...EMPTY_DECISION, replies: [{ to: call, outcome: { refusal } }] };
+      return { ...EMPTY_COORDINATOR_DECISION, replies: [{ to: call, outcome: { refusal } }] };
     }
   }
 
@@ -152,7 +154,7 @@ export class GroupShard
   }
 
   /** Dispatches a request. Classic members wait for each other, so it can yield several replies, or none. */
-  #decide(request: GroupRequest, call: CallId, now: Now): GroupDecision {
+  #decide(request: GroupRequest, call: CallId, now: CoordinatorTime): GroupDecision {
     const turn = new GroupDecisionBuilder(now);
     switch (request.kind) {
       case 'consumerHeartbeat':
@@ -178,12 +180,16 @@ export class GroupShard
         return turn.decision();
       default: {
         const { response, ...effects } = this.#answer(request, now);
-        return { ...EMPTY_DECISION, ...effects, replies: [{ to: call, outcome: { response } }] };
+        return {
+          ...EMPTY_COORDINATOR_DECISION,
+          ...effects,
+          replies: [{ to: call, outcome: { response } }],
+        };
       }
     }
   }
 
-  #answer({ kind, request }: Exclude<GroupRequest, TurnRequest>, now: Now): Result {
+  #answer({ kind, request }: Exclude<GroupRequest, TurnRequest>, now: CoordinatorTime): Result {
     switch (kind) {
       case 'memberDisconnected':
         return this.#consumers.disconnected(request, now);
@@ -229,12 +235,14 @@ export class GroupShard
         return { response: this.#describe(request.group, now) };
       case 'lowestOffsets': {
         const { committed } = this.#offsets;
-        return { response: lowestOffsets(committed, this.#topics, request.topics, this.#live()) };
+        return {
+          response: lowestCommittedOffsets(committed, this.#topics, request.topics, this.#live()),
+        };
       }
     }
   }
 
-  *importState(adoption: StateImport): Steps {
+  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
     const entries = adoption.entries.filter((entry) => {
       if (entry.type !== 'offset' || !this.#shares.has(entry.group)) return true;
       adoption.note(
@@ -257,12 +265,12 @@ export class GroupShard
     return [...this.#groupIds()].map((id) => {
       const group = this.#consumers.groups.get(id);
       const classic = this.#classic.groups.get(id);
-      if (classic !== undefined) return classicSummary(classic);
-      return group === undefined ? offsetsSummary(id) : summaryOf(group);
+      if (classic !== undefined) return classicGroupSummary(classic);
+      return group === undefined ? offsetsOnlyGroupSummary(id) : consumerGroupSummary(group);
     });
   }
 
-  #describe(id: string, now: Now): GroupDescription {
+  #describe(id: string, now: CoordinatorTime): GroupDescription {
     checkOffsetsGroupId(id);
     const deps = { topics: this.#topics, committed: this.#offsets.committed };
     const group = this.#consumers.groups.get(id);
@@ -271,12 +279,12 @@ export class GroupShard
     }
     const classic = this.#classic.groups.get(id);
     if (classic !== undefined) {
-      const { partitions } = describeOffsets(id, deps);
+      const { partitions } = describeOffsetsOnlyGroup(id, deps);
       const { sessions } = this.#classic;
       return describeClassicGroup(classic, sessions, now.monotonicMs, this.#topics, partitions);
     }
     if (!this.#offsets.committed.has(id)) throw unknownGroup(id);
-    return describeOffsets(id, deps);
+    return describeOffsetsOnlyGroup(id, deps);
   }
 
   #memberCount(id: string): number {
@@ -288,7 +296,7 @@ export class GroupShard
   /** Returns the tombstones that delete a group, except those for its offsets. */
   #deletionOf(id: string): readonly CoordinatorRecord[] {
     const group = this.#consumers.groups.get(id);
-    if (group !== undefined) return groupDeletion(group);
+    if (group !== undefined) return consumerGroupTombstones(group);
     return this.#classic.groups.has(id) ? [classicGroupDeletion(id)] : [];
   }
 
@@ -300,7 +308,7 @@ export class GroupShard
     }
   }
 
-  *#live(): Generator<LiveGroup> {
+  *#live(): Generator<GroupWithSubscribedTopics> {
     for (const group of this.#consumers.groups.values()) {
       if (group.members.size > 0) yield [group.id, group.subscribedTopics()];
     }
@@ -309,11 +317,11 @@ export class GroupShard
     }
   }
 
-  #rulesOf(id: string): OffsetRules {
+  #rulesOf(id: string): GroupOffsetAccessRules {
     const group = this.#consumers.groups.get(id);
     if (group !== undefined) return consumerOffsetRules(group);
     const classic = this.#classic.groups.get(id);
-    return classic === undefined ? OFFSETS_ONLY_RULES : classicOffsetRules(classic);
+    return classic === undefined ? OFFSETS_ONLY_GROUP_RULES : classicOffsetRules(classic);
   }
 
   // ------------------------------------------------------------------------------------------------ time
@@ -358,7 +366,7 @@ export class GroupShard
     return isLeave && JSON.stringify(request).length <= LEAVE_LENGTH_MAX;
   }
 
-  tick(now: Now): GroupDecision {
+  tick(now: CoordinatorTime): GroupDecision {
     const { records, notices } = this.#consumers.tick(now);
     // Return these records so that they are applied first. The timers below could otherwise act on
     // an outdated state of the same group.
@@ -385,18 +393,18 @@ export class GroupShard
 
   rightsChanged(): GroupDecision {
     this.#consumers.rightsChanged();
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
-  topicsChanged(names: ReadonlySet<string>, _now: Now): GroupDecision {
+  topicsChanged(names: ReadonlySet<string>, _now: CoordinatorTime): GroupDecision {
     this.#consumers.topicsChanged(names);
     this.#offsets.topicsChanged(names);
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   // ----------------------------------------------------------------------------------------------- state
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     const sizes = { groups: 0, group_members: 0, offsets: this.#offsets.bytes };
     for (const ofType of [this.#consumers, this.#classic, this.#shares]) {
       const { group, members } = ofType.sizes.total();
@@ -406,7 +414,7 @@ export class GroupShard
     return sizes;
   }
 
-  createdState({ kind, request }: GroupRequest): CreatedState | undefined {
+  createdState({ kind, request }: GroupRequest): CreatedCoordinatorState | undefined {
     if (kind === 'commitOffsets' || kind === 'commitInTransaction') {
       if (!this.#offsets.wouldGrow(request)) return undefined;
       return { kinds: ['offsets'], isGrowth: this.#exists(request.group) };
@@ -439,21 +447,21 @@ export class GroupShard
     return holders.some((groups) => groups.has(id));
   }
 
-  replay(record: CoordinatorRecord, at: ReplayedAt): void {
+  replay(record: CoordinatorRecord, at: ReplayedRecordPosition): void {
     if (at.producerId >= 0) this.#producers.wrote(at);
-    const type = recordType(record.key);
+    const type = coordinatorRecordType(record.key);
     if (type === offsetCommitRecord.type) this.#offsets.replay(record, at);
     else if (type === groupMetadataRecord.type) this.#classic.replay(record, this.#isLoading);
     else if (SHARE_RECORD_TYPES.has(type)) this.#shares.replay(type, record, at);
     else this.#consumers.replay(type, record);
   }
 
-  replayMarker(marker: ShardMarker): void {
+  replayMarker(marker: ShardTransactionMarker): void {
     this.#producers.ended(marker);
     this.#offsets.replayMarker(marker);
   }
 
-  loaded(now: Now): GroupDecision {
+  loaded(now: CoordinatorTime): GroupDecision {
     this.#consumers.loaded(now);
     this.#shares.loaded(now);
     this.#offsets.loaded(now);

@@ -15,21 +15,21 @@ const COLLECTION_BYTES = 250;
 const ENTRY_BYTES = 40;
 
 /** A group's heap size in bytes. It has two parts, because groups and members have separate memory limits. */
-export interface GroupSize {
+export interface GroupHeapSize {
   readonly group: number;
   readonly members: number;
 }
 
-const NO_SIZE: GroupSize = { group: 0, members: 0 };
+const NO_SIZE: GroupHeapSize = { group: 0, members: 0 };
 
-export class GroupSizes<Group> {
+export class GroupHeapSizes<Group> {
   readonly #groups: ReadonlyMap<string, Group>;
-  readonly #measure: (group: Group) => GroupSize;
-  readonly #sizes = new Map<string, GroupSize>();
+  readonly #measure: (group: Group) => GroupHeapSize;
+  readonly #sizes = new Map<string, GroupHeapSize>();
   readonly #changed = new Set<string>();
   readonly #total = { ...NO_SIZE };
 
-  constructor(groups: ReadonlyMap<string, Group>, measure: (group: Group) => GroupSize) {
+  constructor(groups: ReadonlyMap<string, Group>, measure: (group: Group) => GroupHeapSize) {
     this.#groups = groups;
     this.#measure = measure;
   }
@@ -38,7 +38,7 @@ export class GroupSizes<Group> {
     this.#changed.add(id);
   }
 
-  total(): GroupSize {
+  total(): GroupHeapSize {
     for (const id of this.#changed) {
       const group = this.#groups.get(id);
       const before = this.#sizes.get(id) ?? NO_SIZE;
@@ -53,7 +53,7 @@ export class GroupSizes<Group> {
   }
 }
 
-export function consumerGroupSize(group: ConsumerGroup): GroupSize {
+export function consumerGroupHeapSize(group: ConsumerGroup): GroupHeapSize {
   const { history } = group;
   const rebalances = sum(history.epochs(), (epoch) => {
     const { moves, waits = [], reason = '' } = history.get(epoch) ?? {};
@@ -71,7 +71,7 @@ export function consumerGroupSize(group: ConsumerGroup): GroupSize {
   };
 }
 
-export function classicGroupSize(group: ClassicGroup): GroupSize {
+export function classicGroupHeapSize(group: ClassicGroup): GroupHeapSize {
   const { rebalances, partitions } = group.history.counts;
   const members = sum(group.members.values(), ({ id, protocols, assignment }) => {
     const offered = sum(protocols, ({ metadata }) => COLLECTION_BYTES + metadata.length);
@@ -84,7 +84,7 @@ export function classicGroupSize(group: ClassicGroup): GroupSize {
   };
 }
 
-export function shareGroupSize(group: ShareGroup): GroupSize {
+export function shareGroupHeapSize(group: ShareGroup): GroupHeapSize {
   const members = sum(group.members, ([id, { clientId, subscribedTopicNames }]) => {
     const assigned = group.assignments.get(id)?.assignedPartitions ?? [];
     const numbers = sum(assigned, ({ partitions }) => COLLECTION_BYTES + 8 * partitions.length);

@@ -1,16 +1,16 @@
 /** Validates group heartbeats. The rules and error codes are Kafka's. */
 import { ApiError } from '@relevo/base/errors';
-import { listText } from '@relevo/base/list-text';
+import { joinAsProseList } from '@relevo/base/list-text';
 import { isTopicName } from '@relevo/base/topic-name';
 import { ASSIGNORS } from './assignors/known-assignors.ts';
 import type { GroupMember } from './consumer-group.ts';
 import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
 import type { ConsumerHeartbeat } from './group-calls.ts';
 import type { Partitions } from './partitions.ts';
-import { isSubset } from './partitions.ts';
+import { isPartitionSubset } from './partitions.ts';
 
 /** The longest group id, member id, instance id, client id, rack or protocol name, in characters. */
-export const NAME_MAX = 1024;
+export const GROUP_IDENTIFIER_LENGTH_MAX = 1024;
 /** The most topics that a member can subscribe to by name. Subscription patterns may match more. */
 const SUBSCRIBED_TOPICS_MAX = 10_000;
 const INT32_MAX = 2 ** 31 - 1;
@@ -22,34 +22,34 @@ export function checkGroupId(group: string): void {
 
 /** Validates the group id of an offset request. It may be empty, which was the default in old Kafka clients. */
 export function checkOffsetsGroupId(group: string): void {
-  checkLength(group, 'group id', 'INVALID_GROUP_ID');
+  checkGroupIdentifierLength(group, 'group id', 'INVALID_GROUP_ID');
 }
 
-export function checkLength(
+export function checkGroupIdentifierLength(
   name: string | undefined,
   what: string,
   code: 'INVALID_GROUP_ID' | 'INVALID_REQUEST' = 'INVALID_REQUEST',
 ): void {
-  if (name === undefined || name.length <= NAME_MAX) return;
+  if (name === undefined || name.length <= GROUP_IDENTIFIER_LENGTH_MAX) return;
   throw new ApiError(
     code,
-    `the ${what} has ${name.length} characters; up to ${NAME_MAX} are allowed`,
+    `the ${what} has ${name.length} characters; up to ${GROUP_IDENTIFIER_LENGTH_MAX} are allowed`,
   );
 }
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
 
 /** The checks that consumer groups and share groups have in common. */
-export function checkMember(
+export function checkHeartbeatMemberFields(
   request: Pick<ConsumerHeartbeat, 'group' | 'memberId' | 'memberEpoch' | 'rack' | 'caller'>,
   lowestEpoch: number,
 ): void {
   const { memberId, memberEpoch } = request;
   checkGroupId(request.group);
   if (memberId === '') throw invalid('the member id is empty');
-  checkLength(memberId, 'member id');
-  checkLength(request.rack, 'rack');
-  checkLength(request.caller.clientId, 'client id');
+  checkGroupIdentifierLength(memberId, 'member id');
+  checkGroupIdentifierLength(request.rack, 'rack');
+  checkGroupIdentifierLength(request.caller.clientId, 'client id');
   if (request.rack === '') throw invalid('the rack is empty');
   if (!Number.isInteger(memberEpoch) || memberEpoch < lowestEpoch || memberEpoch > INT32_MAX) {
     throw invalid(`${memberEpoch} is not a valid member epoch`);
@@ -58,8 +58,8 @@ export function checkMember(
 
 export function checkHeartbeat(request: ConsumerHeartbeat): void {
   const { memberEpoch, instanceId, subscription, rebalanceTimeoutMs } = request;
-  checkMember(request, STATIC_LEAVE_EPOCH);
-  checkLength(instanceId, 'instance id');
+  checkHeartbeatMemberFields(request, STATIC_LEAVE_EPOCH);
+  checkGroupIdentifierLength(instanceId, 'instance id');
   if (instanceId === '') throw invalid('the instance id is empty');
   if (rebalanceTimeoutMs !== undefined) {
     if (!Number.isInteger(rebalanceTimeoutMs) || rebalanceTimeoutMs < 1) {
@@ -71,17 +71,17 @@ export function checkHeartbeat(request: ConsumerHeartbeat): void {
   }
   if (memberEpoch === 0) checkJoin(request);
   if (request.assignor !== undefined && !ASSIGNORS.has(request.assignor)) {
-    const known = listText([...ASSIGNORS.keys()], 'or');
+    const known = joinAsProseList([...ASSIGNORS.keys()], 'or');
     throw new ApiError(
       'UNSUPPORTED_ASSIGNOR',
       `there is no assignor "${request.assignor.slice(0, 100)}"; use ${known}`,
     );
   }
-  checkTopics(subscription?.topics ?? [], 'use a pattern');
+  checkSubscribedTopics(subscription?.topics ?? [], 'use a pattern');
 }
 
 /** Validates the topics of a subscription. `hint` tells the user what to do if there are too many. */
-export function checkTopics(topics: readonly string[], hint: string): void {
+export function checkSubscribedTopics(topics: readonly string[], hint: string): void {
   if (topics.length > SUBSCRIBED_TOPICS_MAX) {
     throw invalid(
       `a member can name up to ${SUBSCRIBED_TOPICS_MAX} topics, not ${topics.length}; ${hint}`,
@@ -109,7 +109,7 @@ function checkJoin({ subscription, rebalanceTimeoutMs, owned }: ConsumerHeartbea
 }
 
 /** Throws if a heartbeat's member epoch is wrong. The previous epoch is tolerated, in case a response was lost. */
-export function checkEpoch(
+export function checkHeartbeatMemberEpoch(
   member: GroupMember,
   epoch: number,
   owned: Partitions | undefined,
@@ -120,7 +120,7 @@ export function checkEpoch(
     epoch < assignment.epoch &&
     epoch === assignment.previousEpoch &&
     owned !== undefined &&
-    isSubset(owned, assignment.assigned);
+    isPartitionSubset(owned, assignment.assigned);
   if (lostAnswer) return;
   throw new ApiError(
     'FENCED_MEMBER_EPOCH',

@@ -2,26 +2,26 @@
 import { partitionName } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import {
-  BEYOND_TRUNCATION,
-  TRUNCATED_PRODUCERS,
-  truncatesLogs,
-  ofType,
+  GROUPS_PAST_TRUNCATION_LABEL,
+  UNFENCED_PRODUCERS_LABEL,
+  stateImportTruncatesLogs,
+  mirroredEntriesOfType,
   localMirrorOf,
 } from '../carried/entries.ts';
-import type { ImportedTopic, StateImport, Entry } from '../carried/entries.ts';
-import { recordOf } from '../record-of.ts';
-import type { Steps } from '../shard.ts';
+import type { ImportedTopic, MirroredStateImport, MirroredStateEntry } from '../carried/entries.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
+import type { CoordinatorRecordSteps } from '../shard.ts';
 import type { CommittedOffsets } from './committed-offsets.ts';
-import { commitRecord } from './mirrored-offsets.ts';
-import type { Position } from './mirrored-offsets.ts';
+import { groupOffsetCommitRecord } from './mirrored-offsets.ts';
+import type { CommittedOffsetPosition } from './mirrored-offsets.ts';
 import { NEVER_MS } from './offset-codec.ts';
-import type { PendingOffset, PendingOffsets } from './pending-offsets.ts';
+import type { PendingTransactionalOffset, PendingTransactionalOffsets } from './pending-offsets.ts';
 
 interface Place {
   readonly group: string;
   readonly topic: ImportedTopic;
   readonly partition: number;
-  readonly carried?: Entry<'offset'>;
+  readonly carried?: MirroredStateEntry<'offset'>;
 }
 
 const BEYOND_COPY = 'these groups have read records at the source that the copy lacks';
@@ -32,17 +32,17 @@ const MAY_HAVE_EXPIRED =
  * Adjusts groups' committed offsets after a mirrored topic was truncated. During normal mirroring,
  * it changes nothing, and only warns of groups whose offsets have vanished from the source cluster.
  */
-export function* importOffsets(
-  adoption: StateImport,
+export function* importMirroredGroupOffsets(
+  adoption: MirroredStateImport,
   committed: CommittedOffsets,
-  pending: PendingOffsets,
-): Steps {
+  pending: PendingTransactionalOffsets,
+): CoordinatorRecordSteps {
   const { phase, note, selectsGroup, wallMs } = adoption;
   if (phase === 'promoting') return;
   const places = [...placesOf(adoption, committed, pending)];
   if (adoption.sparesTransactions) {
     const cut = places.flatMap((place) => cancelledAt(adoption, place, committed, pending));
-    for (const { producerId } of cut) note(TRUNCATED_PRODUCERS, String(producerId));
+    for (const { producerId } of cut) note(UNFENCED_PRODUCERS_LABEL, String(producerId));
     if (cut.length > 0) return;
   }
   for (const place of places) {
@@ -52,7 +52,7 @@ export function* importOffsets(
     const found = stored?.isOf(topic.topicId) === true ? stored.get(partition) : undefined;
     const isPermanent = found?.expiresMs === NEVER_MS;
     const known = stored && found && { ...found, isPermanent, origin: stored.originOf(partition) };
-    if (!truncatesLogs(adoption)) {
+    if (!stateImportTruncatesLogs(adoption)) {
       if (known?.origin === 'mirror' && !carried && selectsGroup(group))
         note(MAY_HAVE_EXPIRED, group);
       continue;
@@ -61,19 +61,22 @@ export function* importOffsets(
     const end = topic.endOf(partition);
     const cancels = cancelledAt(adoption, place, committed, pending).length > 0;
     if (wanted === undefined) {
-      if (cancels) yield [recordOf(offsetCommitRecord, key)];
+      if (cancels) yield [encodeCoordinatorRecord(offsetCommitRecord, key)];
       continue;
     }
     const offset = Math.min(wanted.offset, end);
     if (wanted.offset > end)
-      note(carried && wanted.origin === 'mirror' ? BEYOND_COPY : BEYOND_TRUNCATION, group);
+      note(
+        carried && wanted.origin === 'mirror' ? BEYOND_COPY : GROUPS_PAST_TRUNCATION_LABEL,
+        group,
+      );
     if (offset >= 0 && offset < end && (carried || wanted.origin === 'mirror'))
       note(
         `group "${group}" goes on at these offsets, and repeats any work that it has done beyond them at the source`,
         `${partitionName(topic.name, partition)} at ${offset}`,
       );
     if (cancels || wanted !== known || offset !== known.offset)
-      yield [commitRecord(key, topic.topicId, { ...wanted, offset }, wallMs)];
+      yield [groupOffsetCommitRecord(key, topic.topicId, { ...wanted, offset }, wallMs)];
   }
 }
 
@@ -83,11 +86,11 @@ export function* importOffsets(
  * take over the source cluster's offset. Otherwise it is none.
  */
 function cancelledAt(
-  { phase, selectsGroup }: StateImport,
+  { phase, selectsGroup }: MirroredStateImport,
   { group, topic, partition, carried }: Place,
   committed: CommittedOffsets,
-  pending: PendingOffsets,
-): readonly PendingOffset[] {
+  pending: PendingTransactionalOffsets,
+): readonly PendingTransactionalOffset[] {
   const all = pending.at({ group, topic: topic.storageName, partition }) ?? [];
   if (all.length === 0) return all;
   const isCopied = committed.topics(group).get(topic.storageName)?.originOf(partition) === 'mirror';
@@ -96,10 +99,10 @@ function cancelledAt(
 }
 
 function positionOf(
-  { phase, selectsGroup }: StateImport,
+  { phase, selectsGroup }: MirroredStateImport,
   { group, topic, partition, carried }: Place,
-  known: Position | undefined,
-): Position | undefined {
+  known: CommittedOffsetPosition | undefined,
+): CommittedOffsetPosition | undefined {
   if (phase === 'rejoining')
     return known && selectsGroup(group) ? { ...known, origin: 'mirror' } : known;
   if (known === undefined || known.origin === 'mirror') {
@@ -117,9 +120,9 @@ function positionOf(
 
 /** Returns each (group, mirrored partition) pair that has an offset in this cluster or in the source cluster. */
 function placesOf(
-  adoption: StateImport,
+  adoption: MirroredStateImport,
   committed: CommittedOffsets,
-  pending: PendingOffsets,
+  pending: PendingTransactionalOffsets,
 ): Iterable<Place> {
   const topics = new Map([...adoption.topics.values()].map((one) => [one.storageName, one]));
   const places = new Map<string, Place>();
@@ -131,7 +134,7 @@ function placesOf(
   for (const group of committed.groupIds())
     for (const [name, offsets] of committed.topics(group))
       for (const partition of offsets.partitions()) add(topics.get(name), { group, partition });
-  for (const carried of ofType(adoption.entries, 'offset'))
+  for (const carried of mirroredEntriesOfType(adoption.entries, 'offset'))
     add(localMirrorOf(adoption, carried.topicId), { ...carried, carried });
   return places.values();
 }

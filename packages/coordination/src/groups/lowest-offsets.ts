@@ -4,7 +4,7 @@
  */
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { CommittedOffsets, TopicOffsets } from './committed-offsets.ts';
-import type { LowestOffset } from './group-calls.ts';
+import type { LowestCommittedOffset } from './group-calls.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Sparse arrays, indexed by partition: the lowest committed offset, and the group that has it. */
@@ -13,15 +13,15 @@ interface LowestInTopic {
   readonly groups: string[];
 }
 
-export type LiveGroup = readonly [group: string, topics: ReadonlySet<string>];
+export type GroupWithSubscribedTopics = readonly [group: string, topics: ReadonlySet<string>];
 
 /** Finds each partition's lowest committed offset. A subscribed group that has not committed counts as offset 0. */
-export function lowestOffsets(
+export function lowestCommittedOffsets(
   committed: CommittedOffsets,
   catalog: TopicCatalog,
   names: ReadonlySet<string>,
-  live: Iterable<LiveGroup>,
-): readonly LowestOffset[] {
+  live: Iterable<GroupWithSubscribedTopics>,
+): readonly LowestCommittedOffset[] {
   const topics = [...names].flatMap((name) => catalog.find(name) ?? []);
   const lowest = topics.map((): LowestInTopic => ({ offsets: [], groups: [] }));
   const subscriptions = new Map(live);

@@ -1,9 +1,9 @@
-import { sameProtocols } from './classic-group.ts';
+import { sameAssignmentStrategies } from './classic-group.ts';
 import type { ClassicMemberMetadata, MemberMetadata } from './consumer-group.ts';
 import type { ConsumerHeartbeat, Subscription, SubscriptionChange } from './group-calls.ts';
 
 /** What is known about a member after a heartbeat. Returns the same object if nothing is new. */
-export function metadataAfterHeartbeat(
+export function memberMetadataAfterHeartbeat(
   before: MemberMetadata,
   request: ConsumerHeartbeat,
   classic: ClassicMemberMetadata | undefined,
@@ -39,7 +39,7 @@ const isSameClassic = (
   (a !== undefined &&
     b !== undefined &&
     a.sessionTimeoutMs === b.sessionTimeoutMs &&
-    sameProtocols(a.protocols, b.protocols));
+    sameAssignmentStrategies(a.protocols, b.protocols));
 
 /** Applies a subscription change. Topics are sorted and deduplicated, so that equal subscriptions compare equal. */
 function subscriptionAfter(

@@ -10,10 +10,10 @@
  *                                    │ rebalance timeout
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { boundedReport, hasPaused } from '@relevo/domain/reader-report';
+import { boundedHealthReport, reportsPausedConsumer } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 
-export interface SessionTimes {
+export interface MemberSessionTimeouts {
   readonly sessionTimeoutMs: number;
   readonly disconnectGraceMs: number;
 }
@@ -34,7 +34,7 @@ interface Session {
   revocation: { readonly sinceMs: number; readonly timeoutMs: number } | undefined;
 }
 
-export interface Expiry {
+export interface GroupMemberExpiry {
   readonly groupId: string;
   readonly memberId: string;
   readonly cause: 'silent' | 'disconnected' | 'keepsPartitions';
@@ -43,11 +43,11 @@ export interface Expiry {
 }
 
 export class MemberSessions {
-  readonly #times: SessionTimes;
+  readonly #times: MemberSessionTimeouts;
   readonly #sessions = new Map<string, Map<string, Session>>();
   readonly #deadlines = new DeadlineQueue<Session>();
 
-  constructor(times: SessionTimes) {
+  constructor(times: MemberSessionTimeouts) {
     this.#times = times;
   }
 
@@ -96,8 +96,9 @@ export class MemberSessions {
   ): void {
     const reported = this.#find(groupId, memberId)?.reported;
     if (reported === undefined) return;
-    if (hasPaused(reported.report) && !hasPaused(report)) reported.resumedMs = Math.floor(wallMs);
-    reported.report = boundedReport(report);
+    if (reportsPausedConsumer(reported.report) && !reportsPausedConsumer(report))
+      reported.resumedMs = Math.floor(wallMs);
+    reported.report = boundedHealthReport(report);
   }
 
   reported(groupId: string, memberId: string): Readonly<Reported> | undefined {
@@ -130,7 +131,7 @@ export class MemberSessions {
   }
 
   /** Returns the expired members of one group, for the caller to remove. Empty if no group has any. */
-  expired(nowMs: number, limit: number = Infinity): Expiry[] {
+  expired(nowMs: number, limit: number = Infinity): GroupMemberExpiry[] {
     const first = this.#deadlines.takeExpired(nowMs);
     if (first === undefined) return [];
     const found = [expiryOf(first, nowMs)];
@@ -171,7 +172,7 @@ export class MemberSessions {
   }
 }
 
-function expiryOf(session: Session, nowMs: number): Expiry {
+function expiryOf(session: Session, nowMs: number): GroupMemberExpiry {
   const { groupId, memberId, revocation, heardMs, isDisconnected } = session;
   const keepsMs = revocation === undefined ? 0 : nowMs - revocation.sinceMs;
   if (revocation !== undefined && keepsMs >= revocation.timeoutMs) {

@@ -7,13 +7,13 @@
 import { ApiError } from '@relevo/base/errors';
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import { recordOf } from '../record-of.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CallRefusal, CoordinatorRecord } from '../shard.ts';
 import type { CommittedOffsets, StoredOffset, TopicOffsets } from './committed-offsets.ts';
-import type { CopyOffsets, OffsetCopyRound, OffsetToCommit } from './group-calls.ts';
-import { NEVER_MS, encodeOffset } from './offset-codec.ts';
-import type { OffsetRules } from './offset-rules.ts';
-import type { PendingOffsets } from './pending-offsets.ts';
+import type { CopyMirroredOffsetsRequest, OffsetCopyRound, OffsetToCommit } from './group-calls.ts';
+import { NEVER_MS, encodeCommittedOffset } from './offset-codec.ts';
+import type { GroupOffsetAccessRules } from './offset-rules.ts';
+import type { PendingTransactionalOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** The most bytes of offset records that one expiry check rewrites for one group and one mirrored topic. */
@@ -22,8 +22,8 @@ const RENEWAL_BYTES_MAX = 500_000;
 interface MirroredOffsetsDeps {
   readonly topics: TopicCatalog;
   readonly committed: CommittedOffsets;
-  readonly pending: PendingOffsets;
-  readonly rulesOf: (group: string) => OffsetRules;
+  readonly pending: PendingTransactionalOffsets;
+  readonly rulesOf: (group: string) => GroupOffsetAccessRules;
   readonly refusalOf: (offset: OffsetToCommit) => CallRefusal | undefined;
 }
 
@@ -45,7 +45,7 @@ export class MirroredOffsets {
    * while the local group is rebalancing, so that its subscriptions may be about to change.
    */
   copy(
-    request: CopyOffsets,
+    request: CopyMirroredOffsetsRequest,
     isSettled: boolean,
     nowMs: number,
   ): { response: string[]; records?: CoordinatorRecord[] } {
@@ -68,7 +68,8 @@ export class MirroredOffsets {
         (copied.isPermanent === true && topics.hasTimelines?.() === true) ||
         (isOwn && wasPermanent);
       if (offset < 0) {
-        if (known && !isOwn && !pending.has(key)) records.push(recordOf(offsetCommitRecord, key));
+        if (known && !isOwn && !pending.has(key))
+          records.push(encodeCoordinatorRecord(offsetCommitRecord, key));
       } else if (pending.has(key) || (isOwn && known.offset > offset)) isAhead = true;
       else if (
         known?.offset !== offset ||
@@ -78,7 +79,9 @@ export class MirroredOffsets {
         const refusal = refusalOf({ ...copied, topic: name, leaderEpoch: -1 });
         if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
         const origin = isOwn ? 'clientWhileMirrored' : 'mirror';
-        records.push(commitRecord(key, topicId, { offset, metadata, origin, isPermanent }, nowMs));
+        records.push(
+          groupOffsetCommitRecord(key, topicId, { offset, metadata, origin, isPermanent }, nowMs),
+        );
       }
     }
     if (rulesOf(group).subscribesTo(name)) {
@@ -97,7 +100,7 @@ export class MirroredOffsets {
     group: string,
     topic: string,
     offsets: TopicOffsets,
-    rules: OffsetRules,
+    rules: GroupOffsetAccessRules,
     nowMs: number,
   ): { records: CoordinatorRecord[]; bytes: number } {
     const { topics, pending } = this.#deps;
@@ -110,7 +113,7 @@ export class MirroredOffsets {
       const canExpire = offsets.originOf(partition) === 'client';
       const known = canExpire === isMirrored && offsets.get(partition);
       if (!known || pending.has({ group, topic, partition })) continue;
-      const record = commitRecord(
+      const record = groupOffsetCommitRecord(
         { group, topic, partition },
         found.topicId,
         { ...known, origin, isPermanent: known.expiresMs === NEVER_MS },
@@ -124,17 +127,20 @@ export class MirroredOffsets {
   }
 }
 
-export interface Position extends Pick<StoredOffset, 'offset' | 'metadata' | 'origin'> {
+export interface CommittedOffsetPosition extends Pick<
+  StoredOffset,
+  'offset' | 'metadata' | 'origin'
+> {
   readonly isPermanent?: boolean;
 }
 
-export function commitRecord(
+export function groupOffsetCommitRecord(
   key: OffsetCommitKey,
   topicId: string,
-  offset: Position,
+  offset: CommittedOffsetPosition,
   nowMs: number,
 ): CoordinatorRecord {
   const expiresMs = offset.isPermanent === true ? NEVER_MS : -1;
   const stored = { ...offset, leaderEpoch: -1, committedMs: nowMs, expiresMs };
-  return recordOf(offsetCommitRecord, key, encodeOffset(stored, topicId));
+  return encodeCoordinatorRecord(offsetCommitRecord, key, encodeCommittedOffset(stored, topicId));
 }

@@ -12,16 +12,23 @@ const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
 const PERMANENT_EPOCH_OF_ORIGIN = { client: -4, mirror: -5, clientWhileMirrored: -6 };
 export const NEVER_MS: number = Number.MAX_SAFE_INTEGER;
 
-export const encodeOffset = (stored: StoredOffset, topicId: string): OffsetCommitValue => ({
+export const encodeCommittedOffset = (
+  stored: StoredOffset,
+  topicId: string,
+): OffsetCommitValue => ({
   offset: stored.offset,
-  leaderEpoch: encodeEpoch(stored.leaderEpoch, stored.expiresMs === NEVER_MS, stored.origin),
+  leaderEpoch: encodeOffsetLeaderEpoch(
+    stored.leaderEpoch,
+    stored.expiresMs === NEVER_MS,
+    stored.origin,
+  ),
   metadata: stored.metadata,
   commitTimestamp: stored.committedMs,
   expireTimestamp: stored.expiresMs,
   topicId,
 });
 
-export const decodeOffset = (value: OffsetCommitValue): StoredOffset => ({
+export const decodeCommittedOffset = (value: OffsetCommitValue): StoredOffset => ({
   origin: originOf(value),
   offset: value.offset,
   leaderEpoch: Math.max(value.leaderEpoch, -1),
@@ -32,17 +39,21 @@ export const decodeOffset = (value: OffsetCommitValue): StoredOffset => ({
 });
 
 /** Whether an offset fetched from a mirror's source cluster has the sentinel leader epoch for "never expires". */
-export const isMarkedPermanent = (leaderEpoch: number): boolean =>
+export const isOffsetMarkedPermanent = (leaderEpoch: number): boolean =>
   leaderEpoch === PERMANENT_EPOCH_OF_ORIGIN.client;
 
 /** Returns the leader epoch to store with an offset: a negative sentinel if it is mirrored or never expires. */
-export function encodeEpoch(leaderEpoch: number, isPermanent: boolean, origin: Origin): number {
+export function encodeOffsetLeaderEpoch(
+  leaderEpoch: number,
+  isPermanent: boolean,
+  origin: Origin,
+): number {
   if (isPermanent) return PERMANENT_EPOCH_OF_ORIGIN[origin];
   return origin === 'client' ? leaderEpoch : EPOCH_OF_ORIGIN[origin];
 }
 
 function originOf({ leaderEpoch }: OffsetCommitValue): Origin {
-  if (leaderEpoch >= -1 || isMarkedPermanent(leaderEpoch)) return 'client';
+  if (leaderEpoch >= -1 || isOffsetMarkedPermanent(leaderEpoch)) return 'client';
   return leaderEpoch === EPOCH_OF_ORIGIN.mirror || leaderEpoch === PERMANENT_EPOCH_OF_ORIGIN.mirror
     ? 'mirror'
     : 'clientWhileMirrored';

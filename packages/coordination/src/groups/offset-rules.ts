@@ -2,16 +2,16 @@
 import { ApiError } from '@relevo/base/errors';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
-import { groupDeletion } from './consumer-group-records.ts';
+import { consumerGroupTombstones } from './consumer-group-records.ts';
 import type { CommitInTransaction, ClaimedMembership } from './group-calls.ts';
 import { unknownMember } from './heartbeat-checks.ts';
 
 /** Returns why the caller may not commit an offset for the partition, or undefined if it may. */
-export type CommitCheck = (topicId: string, partition: number) => string | undefined;
+export type OffsetCommitCheck = (topicId: string, partition: number) => string | undefined;
 
-export interface OffsetRules {
+export interface GroupOffsetAccessRules {
   /** Throws if the caller may not commit at all. */
-  checkCommit(claim: ClaimedMembership & Partial<CommitInTransaction>): CommitCheck;
+  checkCommit(claim: ClaimedMembership & Partial<CommitInTransaction>): OffsetCommitCheck;
   /** Throws if an offset fetch claims to come from a group member, but that membership is not valid. */
   checkFetch(claim: ClaimedMembership): void;
   /** Throws if no offsets may be deleted now. */
@@ -23,10 +23,10 @@ export interface OffsetRules {
   deletion(): readonly CoordinatorRecord[];
 }
 
-const ACCEPT: CommitCheck = () => undefined;
+const ACCEPT: OffsetCommitCheck = () => undefined;
 
 /** The rules for a group that only stores offsets and never had members. */
-export const OFFSETS_ONLY_RULES: OffsetRules = {
+export const OFFSETS_ONLY_GROUP_RULES: GroupOffsetAccessRules = {
   checkCommit: ({ group, memberEpoch }) => {
     if (memberEpoch < 0) return ACCEPT;
     throw new ApiError('GROUP_ID_NOT_FOUND', `group "${group}" has no members`);
@@ -42,7 +42,7 @@ export const OFFSETS_ONLY_RULES: OffsetRules = {
  * The offset rules of a KIP-848 group. A commit with an older member epoch is accepted only for
  * partitions that the member already owned in that epoch (invariant G2).
  */
-export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
+export function consumerOffsetRules(group: ConsumerGroup): GroupOffsetAccessRules {
   let read: ReadonlySet<string> | undefined;
   const memberOf = ({ memberId }: ClaimedMembership): ReturnType<typeof group.members.get> => {
     const member = group.members.get(memberId);
@@ -85,6 +85,6 @@ export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
     checkDelete: () => undefined,
     subscribesTo: (topic) => (read ??= group.subscribedTopics()).has(topic),
     stoppedMs: (topicId, partition) => group.history.lastMove(topicId, partition)?.atMs ?? 0,
-    deletion: () => (group.members.size === 0 ? groupDeletion(group) : []),
+    deletion: () => (group.members.size === 0 ? consumerGroupTombstones(group) : []),
   };
 }

@@ -7,7 +7,7 @@ export type Partitions = ReadonlyMap<string, ReadonlySet<number>>;
 /** A member's partitions: topic id → partition → the epoch in which it was assigned. No inner map is empty. */
 export type OwnedPartitions = ReadonlyMap<string, ReadonlyMap<number, number>>;
 /** The new owner of each reassigned partition, by topic id. Undefined means that nobody gets it. */
-export type NewOwners = ReadonlyMap<string, ReadonlyMap<number, string | undefined>>;
+export type NewPartitionOwners = ReadonlyMap<string, ReadonlyMap<number, string | undefined>>;
 type AnyPartitions = ReadonlyMap<string, ReadonlySet<number> | ReadonlyMap<number, unknown>>;
 
 export const NO_PARTITIONS: ReadonlyMap<string, never> = new Map<string, never>();
@@ -32,7 +32,7 @@ export function* eachPartition(
   }
 }
 
-export function isSubset(partitions: AnyPartitions, others: AnyPartitions): boolean {
+export function isPartitionSubset(partitions: AnyPartitions, others: AnyPartitions): boolean {
   for (const [topicId, numbers] of partitions) {
     const known = others.get(topicId);
     for (const partition of numbers.keys()) if (known?.has(partition) !== true) return false;
@@ -41,9 +41,10 @@ export function isSubset(partitions: AnyPartitions, others: AnyPartitions): bool
 }
 
 export const samePartitions = (a: AnyPartitions, b: AnyPartitions | undefined): boolean =>
-  a === b || (b !== undefined && countPartitions(a) === countPartitions(b) && isSubset(a, b));
+  a === b ||
+  (b !== undefined && countPartitions(a) === countPartitions(b) && isPartitionSubset(a, b));
 
-export function areDisjoint(a: AnyPartitions, b: AnyPartitions): boolean {
+export function arePartitionsDisjoint(a: AnyPartitions, b: AnyPartitions): boolean {
   for (const [topicId, numbers] of a) {
     const others = b.get(topicId);
     for (const partition of numbers.keys()) if (others?.has(partition) === true) return false;
@@ -71,7 +72,7 @@ export function addPartition(
   else numbers.add(partition);
 }
 
-export const inOrder = (numbers: Iterable<number>): number[] =>
+export const sortedPartitionNumbers = (numbers: Iterable<number>): number[] =>
   [...numbers].toSorted((a, b) => a - b);
 
 /** Lists partitions for a response, sorted and with topic names. Deleted topics are left out. */
@@ -79,7 +80,8 @@ export function listPartitions(partitions: AnyPartitions, topics: TopicCatalog):
   const list: TopicPartitions[] = [];
   for (const [topicId, numbers] of partitions) {
     const topic = topics.byId(topicId)?.name;
-    if (topic !== undefined) list.push({ topicId, topic, partitions: inOrder(numbers.keys()) });
+    if (topic !== undefined)
+      list.push({ topicId, topic, partitions: sortedPartitionNumbers(numbers.keys()) });
   }
   return list.toSorted((a, b) => (a.topic < b.topic ? -1 : 1));
 }

@@ -30,7 +30,7 @@ const UNICODE_CLASS = /\\[pP](?:\{[\w^]*\}|\w)/y;
 const ASCII_CLASS = /\[:\^?[a-z]+:\]|\\[dDsSwW]/y;
 const CHARACTER = /\\x\{([\da-fA-F]+)\}|\\x([\da-fA-F]{2})|\\([0-7]{1,3})|\\?(.)/suy;
 
-export function patternSize(pattern: string): number {
+export function estimateRegexProgramSize(pattern: string): number {
   const reader = new PatternReader(pattern);
   const open: Frame[] = [];
   let frame: Frame = { size: FRAME_SIZE, last: 0 };

@@ -9,23 +9,23 @@ import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit
 
 const OFFSET_BYTES = 600;
 
-export interface PendingOffset {
+export interface PendingTransactionalOffset {
   readonly producerId: number;
   readonly key: OffsetCommitKey;
   readonly value: OffsetCommitValue;
 }
 
-export class PendingOffsets {
+export class PendingTransactionalOffsets {
   /** The pending offsets by group and partition name, in log order. */
-  readonly #groups = new Map<string, Map<string, PendingOffset[]>>();
-  readonly #producers = new Map<number, Set<PendingOffset>>();
+  readonly #groups = new Map<string, Map<string, PendingTransactionalOffset[]>>();
+  readonly #producers = new Map<number, Set<PendingTransactionalOffset>>();
   #bytes = 0;
 
   get bytes(): number {
     return this.#bytes;
   }
 
-  get all(): PendingOffset[] {
+  get all(): PendingTransactionalOffset[] {
     return [...this.#producers.values()].flatMap((own) => [...own]);
   }
 
@@ -37,10 +37,11 @@ export class PendingOffsets {
     return [...(this.#groups.get(group)?.values() ?? [])].flatMap(([first]) => first?.key ?? []);
   }
 
-  add(offset: PendingOffset): void {
+  add(offset: PendingTransactionalOffset): void {
     const { key, producerId } = offset;
     this.drop(key, (earlier) => earlier.producerId === producerId);
-    const partitions = this.#groups.get(key.group) ?? new Map<string, PendingOffset[]>();
+    const partitions =
+      this.#groups.get(key.group) ?? new Map<string, PendingTransactionalOffset[]>();
     this.#groups.set(key.group, partitions.set(nameOf(key), [...(this.at(key) ?? []), offset]));
     const own = this.#producers.get(producerId) ?? new Set();
     this.#producers.set(producerId, own.add(offset));
@@ -48,7 +49,7 @@ export class PendingOffsets {
   }
 
   /** Ends the producer's transaction. Returns its offset commits that now take effect: none after an abort. */
-  end(producerId: number, result: 'commit' | 'abort'): readonly PendingOffset[] {
+  end(producerId: number, result: 'commit' | 'abort'): readonly PendingTransactionalOffset[] {
     const own = [...(this.#producers.get(producerId) ?? [])];
     for (const offset of own) {
       const index = this.at(offset.key)?.indexOf(offset) ?? -1;
@@ -58,10 +59,13 @@ export class PendingOffsets {
   }
 
   /** Discards a partition's offset commits in open transactions: those that `isDropped` selects, or else all. */
-  drop(key: OffsetCommitKey, isDropped?: (offset: PendingOffset, index: number) => boolean): void {
+  drop(
+    key: OffsetCommitKey,
+    isDropped?: (offset: PendingTransactionalOffset, index: number) => boolean,
+  ): void {
     const partitions = this.#groups.get(key.group);
     if (partitions === undefined) return;
-    const kept: PendingOffset[] = [];
+    const kept: PendingTransactionalOffset[] = [];
     for (const [index, offset] of (this.at(key) ?? []).entries()) {
       const own = this.#producers.get(offset.producerId);
       if (isDropped?.(offset, index) === false) kept.push(offset);
@@ -73,12 +77,12 @@ export class PendingOffsets {
     if (partitions.size === 0) this.#groups.delete(key.group);
   }
 
-  at(key: OffsetCommitKey): readonly PendingOffset[] | undefined {
+  at(key: OffsetCommitKey): readonly PendingTransactionalOffset[] | undefined {
     return this.#groups.get(key.group)?.get(nameOf(key));
   }
 }
 
-const bytesOf = ({ key, value }: PendingOffset): number =>
+const bytesOf = ({ key, value }: PendingTransactionalOffset): number =>
   OFFSET_BYTES + key.group.length + value.metadata.length;
 
 const nameOf = ({ topic, partition }: OffsetCommitKey): string => partitionName(topic, partition);

@@ -2,7 +2,7 @@
 import type { GroupMember, MemberMetadata } from './consumer-group.ts';
 import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
-import type { Expiry } from './member-sessions.ts';
+import type { GroupMemberExpiry } from './member-sessions.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
 
 /** The most reasons that the description of one rebalance lists. */
@@ -12,7 +12,10 @@ const REASONS_MAX = 3;
 export const memberLabelOf = (memberId: string, { instanceId }: MemberMetadata): string =>
   instanceId ?? memberId;
 
-export function whyRemoved({ id, facts, assignment }: GroupMember, expiry: Expiry): string {
+export function memberRemovalReason(
+  { id, facts, assignment }: GroupMember,
+  expiry: GroupMemberExpiry,
+): string {
   const member = `member ${memberLabelOf(id, facts)}`;
   const { cause, afterMs } = expiry;
   if (cause === 'keepsPartitions') return `${member} did not give up partitions for ${afterMs} ms`;
@@ -22,7 +25,7 @@ export function whyRemoved({ id, facts, assignment }: GroupMember, expiry: Expir
   return `the connection of member ${memberLabelOf(id, facts)} ended, and it did not return`;
 }
 
-export function listReasons(reasons: readonly string[]): string {
+export function joinRebalanceReasons(reasons: readonly string[]): string {
   const more = reasons.length - REASONS_MAX;
   const listed = reasons.slice(0, REASONS_MAX);
   if (more > 0) listed.push(`and ${more} more`);
@@ -30,7 +33,11 @@ export function listReasons(reasons: readonly string[]): string {
 }
 
 /** The reason of the latest rebalance that gave the member a partition, or took one away. */
-export function whyChanged(change: GroupChange, before: GroupMember, after: GroupMember): string {
+export function assignmentChangeReason(
+  change: GroupChange,
+  before: GroupMember,
+  after: GroupMember,
+): string {
   const current = change.rebalance(change.epoch);
   let latest = 0;
   const consider = (topicId: string, partition: number): void => {

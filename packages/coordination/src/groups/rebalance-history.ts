@@ -4,7 +4,7 @@
  */
 import { hasPartition } from './partitions.ts';
 import type { RebalanceDescription } from './group-calls.ts';
-import type { NewOwners } from './partitions.ts';
+import type { NewPartitionOwners } from './partitions.ts';
 
 export const REBALANCES_KEPT = 100;
 
@@ -13,14 +13,14 @@ export interface Rebalance extends RebalanceDescription {
   readonly moves: ReadonlyMap<string, ReadonlyMap<number, number>>;
 }
 
-export interface LastMove {
+export interface LastPartitionMove {
   readonly epoch: number;
   readonly atMs: number;
 }
 
 export class RebalanceHistory {
   readonly #rebalances = new Map<number, Rebalance>();
-  readonly #lastMoves = new Map<string, Map<number, LastMove>>();
+  readonly #lastMoves = new Map<string, Map<number, LastPartitionMove>>();
 
   get(epoch: number): Rebalance | undefined {
     return this.#rebalances.get(epoch);
@@ -30,11 +30,11 @@ export class RebalanceHistory {
     return this.#rebalances.keys();
   }
 
-  get lastMoves(): ReadonlyMap<string, ReadonlyMap<number, LastMove>> {
+  get lastMoves(): ReadonlyMap<string, ReadonlyMap<number, LastPartitionMove>> {
     return this.#lastMoves;
   }
 
-  lastMove(topicId: string, partition: number): LastMove | undefined {
+  lastMove(topicId: string, partition: number): LastPartitionMove | undefined {
     return this.#lastMoves.get(topicId)?.get(partition);
   }
 
@@ -42,7 +42,7 @@ export class RebalanceHistory {
     return this.#lastMoves.has(topicId);
   }
 
-  reasonOf(move: LastMove | undefined): string {
+  reasonOf(move: LastPartitionMove | undefined): string {
     return move === undefined ? '' : (this.#rebalances.get(move.epoch)?.reason ?? '');
   }
 
@@ -79,7 +79,11 @@ export class RebalanceHistory {
    * Returns the epochs of the old rebalances that can be dropped from the history. A rebalance is
    * kept if it was the last to move some partition, because it explains who owns that partition.
    */
-  outdatedBy(epoch: number, moved: NewOwners, topics: { has(topicId: string): boolean }): number[] {
+  outdatedBy(
+    epoch: number,
+    moved: NewPartitionOwners,
+    topics: { has(topicId: string): boolean },
+  ): number[] {
     if (this.#rebalances.size < REBALANCES_KEPT) return [];
     const needed = new Set<number>();
     for (const [topicId, moves] of this.#lastMoves) {

@@ -5,7 +5,7 @@
 import type { ConsumerGroup } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
-import type { NewOwners } from './partitions.ts';
+import type { NewPartitionOwners } from './partitions.ts';
 
 interface Move {
   readonly topicId: string;
@@ -33,7 +33,7 @@ export class RebalanceTracker {
     return this.#open.size === 0;
   }
 
-  started(change: GroupChange, moved: NewOwners): void {
+  started(change: GroupChange, moved: NewPartitionOwners): void {
     for (const [epoch, { startedMs, moves }] of this.#open) {
       // A partition that the new rebalance moves no longer counts as part of an earlier, unfinished
       // rebalance.

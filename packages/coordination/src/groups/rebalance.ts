@@ -6,7 +6,7 @@ import type { AssignorMember } from './assignors/assignor.ts';
 import { ASSIGNORS, DEFAULT_ASSIGNOR } from './assignors/known-assignors.ts';
 import type { GroupMember } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
-import type { NewOwners, Partitions } from './partitions.ts';
+import type { NewPartitionOwners, Partitions } from './partitions.ts';
 import { NO_PARTITIONS, countPartitions } from './partitions.ts';
 import type { RebalanceTracker } from './rebalance-tracker.ts';
 import type { CatalogTopic } from './topic-catalog.ts';
@@ -37,7 +37,10 @@ export function rebalance(
   const targets = assign({ members: assignorMembers, topics: read });
   change.epoch++;
   change.targetEpoch = change.epoch;
-  change.topicsHash = hashTopics(read.values(), unauthorizedTopics(change, read.values()));
+  change.topicsHash = hashSubscribedTopics(
+    read.values(),
+    unauthorizedTopics(change, read.values()),
+  );
 
   const moved = movesTo(targets, change);
   for (const { id } of members) change.setTarget(id, targets.get(id) ?? NO_PARTITIONS);
@@ -80,7 +83,10 @@ export function preferredAssignor(members: Iterable<GroupMember>): string {
   return preferred?.[0] ?? DEFAULT_ASSIGNOR;
 }
 
-function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange): NewOwners {
+function movesTo(
+  targets: ReadonlyMap<string, Partitions>,
+  change: GroupChange,
+): NewPartitionOwners {
   const moves = new Map<string, Map<number, string | undefined>>();
   const addMissing = (from: Partitions, to: Partitions, owner: string | undefined): void => {
     for (const [topicId, numbers] of from) {
@@ -117,7 +123,10 @@ export function unauthorizedTopics(change: GroupChange, read: Iterable<CatalogTo
 const HASH_PRIME = 0x0100_0193;
 
 /** Hashes topic ids, partition counts and the topics that ACLs hide, to detect when a group must rebalance. */
-export function hashTopics(topics: Iterable<CatalogTopic>, hidden: readonly string[] = []): number {
+export function hashSubscribedTopics(
+  topics: Iterable<CatalogTopic>,
+  hidden: readonly string[] = [],
+): number {
   const texts = [...topics].map(({ topicId, partitionCount }) => `${topicId} ${partitionCount}\n`);
   let low = 0x811c_9dc5;
   let high = 0x9747_b28c;

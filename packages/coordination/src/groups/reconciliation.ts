@@ -17,12 +17,17 @@
  *             → stable if that is all of them, else unreleased
  */
 import type { OwnedPartitions, Partitions } from './partitions.ts';
-import { NO_PARTITIONS, areDisjoint, countPartitions, hasPartition } from './partitions.ts';
+import {
+  NO_PARTITIONS,
+  arePartitionsDisjoint,
+  countPartitions,
+  hasPartition,
+} from './partitions.ts';
 
-export type MemberState = 'stable' | 'unrevoked' | 'unreleased';
+export type MemberReconciliationState = 'stable' | 'unrevoked' | 'unreleased';
 
 export interface MemberAssignment {
-  readonly state: MemberState;
+  readonly state: MemberReconciliationState;
   readonly epoch: number;
   /** The member's epoch before the last change. It is still accepted, in case a heartbeat response was lost. */
   readonly previousEpoch: number;
@@ -31,7 +36,7 @@ export interface MemberAssignment {
   readonly revoking: OwnedPartitions;
 }
 
-export const NEW_ASSIGNMENT: MemberAssignment = {
+export const INITIAL_MEMBER_ASSIGNMENT: MemberAssignment = {
   state: 'stable',
   epoch: 0,
   previousEpoch: 0,
@@ -49,15 +54,18 @@ export interface TargetAssignment {
 }
 
 /** Moves a member one step towards its target assignment. Returns `current` itself if nothing changes. */
-export function reconcile(current: MemberAssignment, goal: TargetAssignment): MemberAssignment {
+export function reconcileMemberAssignment(
+  current: MemberAssignment,
+  goal: TargetAssignment,
+): MemberAssignment {
   if (current.state === 'stable' && current.epoch === goal.epoch) return current;
   if (current.state === 'unrevoked' && !hasGivenUp(current.revoking, goal)) return current;
   return step(current, goal);
 }
 
 /** True if the member would get or have to give up partitions with its next heartbeat. */
-export function canProgress(current: MemberAssignment, goal: TargetAssignment): boolean {
-  const next = reconcile(current, { ...goal, reported: undefined });
+export function canAssignmentProgress(current: MemberAssignment, goal: TargetAssignment): boolean {
+  const next = reconcileMemberAssignment(current, { ...goal, reported: undefined });
   return next !== current && (next.state === 'unrevoked' || !isSame(current, next));
 }
 
@@ -67,7 +75,7 @@ const isSame = (a: MemberAssignment, b: MemberAssignment): boolean =>
   a.revoking.size === b.revoking.size;
 
 const hasGivenUp = (revoking: OwnedPartitions, goal: TargetAssignment): boolean =>
-  goal.reported !== undefined && areDisjoint(goal.reported, revoking);
+  goal.reported !== undefined && arePartitionsDisjoint(goal.reported, revoking);
 
 function step(current: MemberAssignment, goal: TargetAssignment): MemberAssignment {
   const assigned = new Map<string, Map<number, number>>();

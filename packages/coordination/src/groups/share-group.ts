@@ -1,5 +1,8 @@
 /** The state of share groups, and its records in `__consumer_offsets`. They have Kafka's formats. */
-import { decodeRecordKey, decodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+} from '@relevo/kafka-protocol/coordinator-record';
 import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
 import {
   shareGroupCurrentMemberAssignmentRecord as ASSIGNMENT,
@@ -10,7 +13,7 @@ import {
 import type { ShareGroupCurrentMemberAssignmentValue } from '@relevo/kafka-protocol/gen/share-group-current-member-assignment-value';
 import type { ShareGroupMemberMetadataValue } from '@relevo/kafka-protocol/gen/share-group-member-metadata-value';
 import type { CoordinatorRecord } from '../shard.ts';
-import { recordOf } from '../record-of.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { TopicPartitions } from './group-calls.ts';
 
 export type ShareMemberMetadata = ShareGroupMemberMetadataValue;
@@ -33,7 +36,7 @@ export interface ShareGroup {
 const STABLE = 0;
 
 export const shareEpochRecord = (groupId: string, epoch: number): CoordinatorRecord =>
-  recordOf(EPOCH, { groupId }, { epoch, metadataHash: 0 });
+  encodeCoordinatorRecord(EPOCH, { groupId }, { epoch, metadataHash: 0 });
 
 /** Returns the records that store a member, or its tombstones if `member` is missing. */
 export const shareMemberRecords = (
@@ -41,8 +44,12 @@ export const shareMemberRecords = (
   memberId: string,
   member?: ShareMemberMetadata & ShareAssignment,
 ): CoordinatorRecord[] => [
-  recordOf(MEMBER, { groupId, memberId }, member),
-  recordOf(ASSIGNMENT, { groupId, memberId }, member && { ...member, state: STABLE }),
+  encodeCoordinatorRecord(MEMBER, { groupId, memberId }, member),
+  encodeCoordinatorRecord(
+    ASSIGNMENT,
+    { groupId, memberId },
+    member && { ...member, state: STABLE },
+  ),
 ];
 
 export function shareTopicsRecord(
@@ -50,7 +57,7 @@ export function shareTopicsRecord(
   topics: readonly TopicPartitions[],
 ): CoordinatorRecord {
   const initializedTopics = topics.map((one) => ({ ...one, topicName: one.topic }));
-  return recordOf(
+  return encodeCoordinatorRecord(
     TOPICS,
     { groupId },
     { initializingTopics: [], initializedTopics, deletingTopics: [] },
@@ -59,8 +66,8 @@ export function shareTopicsRecord(
 
 /** Returns the tombstones that delete a share group without members. */
 export const shareGroupDeletion = (groupId: string): CoordinatorRecord[] => [
-  recordOf(TOPICS, { groupId }, undefined),
-  recordOf(EPOCH, { groupId }, undefined),
+  encodeCoordinatorRecord(TOPICS, { groupId }, undefined),
+  encodeCoordinatorRecord(EPOCH, { groupId }, undefined),
 ];
 
 export const SHARE_RECORD_TYPES: ReadonlySet<number> = new Set(
@@ -83,8 +90,9 @@ export function replayShareRecord(
     apply: (group: ShareGroup, value: Value | undefined, key: Key) => void,
   ): void => {
     if (kind.type !== type) return;
-    const key = decodeRecordKey(kind, record.key);
-    const value = record.value === null ? undefined : decodeRecordValue(kind, record.value);
+    const key = decodeCoordinatorRecordKey(kind, record.key);
+    const value =
+      record.value === null ? undefined : decodeCoordinatorRecordValue(kind, record.value);
     const { groupId } = key;
     onChange?.(groupId);
     if (value !== undefined && !groups.has(groupId)) groups.set(groupId, newShareGroup(groupId));

@@ -13,18 +13,23 @@
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
-import { ofType, localMirrorOf } from '../carried/entries.ts';
-import type { StateImport } from '../carried/entries.ts';
-import { expiryMsOf } from '../shard.ts';
-import type { CoordinatorRecord, Now, ReplayedAt, Steps } from '../shard.ts';
+import { mirroredEntriesOfType, localMirrorOf } from '../carried/entries.ts';
+import type { MirroredStateImport } from '../carried/entries.ts';
+import { expiryReferenceTimeMs } from '../shard.ts';
+import type {
+  CoordinatorRecord,
+  CoordinatorTime,
+  ReplayedRecordPosition,
+  CoordinatorRecordSteps,
+} from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
-import { checkEmpty } from './group-deletions.ts';
+import { checkGroupHasNoMembers } from './group-deletions.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { GroupSizes, shareGroupSize } from './group-sizes.ts';
+import { GroupHeapSizes, shareGroupHeapSize } from './group-sizes.ts';
 import {
   checkGroupId,
-  checkMember,
-  checkTopics,
+  checkHeartbeatMemberFields,
+  checkSubscribedTopics,
   unknownGroup,
   unknownMember,
 } from './heartbeat-checks.ts';
@@ -56,11 +61,14 @@ const GROUPS_MAX = 10_000;
 /** The most members or groups that one tick deletes. Each needs up to 12 KiB of records. */
 const DELETIONS_MAX = 100;
 
-export type ShareTimes = Pick<ShareHeartbeatAnswer, 'sessionTimeoutMs' | 'heartbeatIntervalMs'>;
+export type ShareHeartbeatTiming = Pick<
+  ShareHeartbeatAnswer,
+  'sessionTimeoutMs' | 'heartbeatIntervalMs'
+>;
 
 export interface ShareGroupsDeps {
   readonly topics: TopicCatalog;
-  readonly shareTimes: (group: string) => ShareTimes;
+  readonly shareTimes: (group: string) => ShareHeartbeatTiming;
   /** Whether the group id is in use by another type of group, or has committed offsets. */
   readonly isTaken: (group: string) => boolean;
 }
@@ -74,7 +82,7 @@ export class ShareGroups {
   readonly #settings: GroupSettings;
   readonly #deps: ShareGroupsDeps;
   readonly #groups = new Map<string, ShareGroup>();
-  readonly sizes: GroupSizes<ShareGroup> = new GroupSizes(this.#groups, shareGroupSize);
+  readonly sizes: GroupHeapSizes<ShareGroup> = new GroupHeapSizes(this.#groups, shareGroupHeapSize);
   /** Tracks the members' session timeouts. The zeros are unused: each heartbeat supplies its group's timeout. */
   readonly #sessions = new MemberSessions({ sessionTimeoutMs: 0, disconnectGraceMs: 0 });
   /** The number of locks on each group. An operator takes one to keep members out while changing offsets. */
@@ -106,9 +114,9 @@ export class ShareGroups {
   }
 
   /** Creates a share group for each queue mirrored from another cluster, so that it is listed even without members. */
-  *importState(adoption: StateImport): Steps {
+  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
     const read = new Map<string, Set<string>>();
-    for (const { group, topicId } of ofType(adoption.entries, 'queue')) {
+    for (const { group, topicId } of mirroredEntriesOfType(adoption.entries, 'queue')) {
       const topic = localMirrorOf(adoption, topicId);
       if (topic) read.set(group, (read.get(group) ?? new Set<string>()).add(topic.topicId));
     }
@@ -124,10 +132,10 @@ export class ShareGroups {
     }
   }
 
-  heartbeat(request: ShareHeartbeat, now: Now): Decided<ShareHeartbeatAnswer> {
+  heartbeat(request: ShareHeartbeat, now: CoordinatorTime): Decided<ShareHeartbeatAnswer> {
     const { group: id, memberId, memberEpoch } = request;
-    checkMember(request, LEAVE_EPOCH);
-    checkTopics(request.topics ?? [], 'use several members');
+    checkHeartbeatMemberFields(request, LEAVE_EPOCH);
+    checkSubscribedTopics(request.topics ?? [], 'use several members');
     const group = this.#find(id) ?? newShareGroup(id);
     const times = this.#timesOf(id);
     if (memberEpoch === LEAVE_EPOCH) {
@@ -229,7 +237,7 @@ export class ShareGroups {
     throw new ApiError('GROUP_ID_NOT_FOUND', message);
   }
 
-  #timesOf(id: string): ShareTimes {
+  #timesOf(id: string): ShareHeartbeatTiming {
     const { sessionTimeoutMs, heartbeatIntervalMs } = this.#deps.shareTimes(id);
     const longestMs = Math.floor(sessionTimeoutMs / 3);
     return { sessionTimeoutMs, heartbeatIntervalMs: Math.min(heartbeatIntervalMs, longestMs) };
@@ -247,7 +255,7 @@ export class ShareGroups {
     }));
   }
 
-  describe(id: string, now: Now): ShareGroupDescription {
+  describe(id: string, now: CoordinatorTime): ShareGroupDescription {
     const group = this.#find(id);
     if (group === undefined) throw unknownGroup(id);
     const members = [...group.members].map(([memberId, facts]) => {
@@ -267,9 +275,12 @@ export class ShareGroups {
     return { group: id, state: stateOf(group), epoch: group.epoch, members };
   }
 
-  lock({ group: id, topicIds }: LockShareGroup, now: Now): Decided<{ readonly exists: boolean }> {
+  lock(
+    { group: id, topicIds }: LockShareGroup,
+    now: CoordinatorTime,
+  ): Decided<{ readonly exists: boolean }> {
     const group = this.#find(id) ?? newShareGroup(id);
-    checkEmpty(id, group.members.size);
+    checkGroupHasNoMembers(id, group.members.size);
     if (topicIds.length > 0) this.#checkRoom(id);
     if (this.#locks.size >= GROUPS_MAX) {
       const message = `operators are changing ${GROUPS_MAX} share groups: try again shortly`;
@@ -294,7 +305,7 @@ export class ShareGroups {
     }
     const group = this.#groups.get(id);
     if (!deletes || group === undefined) return [];
-    checkEmpty(id, group.members.size);
+    checkGroupHasNoMembers(id, group.members.size);
     return shareGroupDeletion(id);
   }
 
@@ -308,7 +319,7 @@ export class ShareGroups {
     );
   }
 
-  tick(now: Now): CoordinatorRecord[] {
+  tick(now: CoordinatorTime): CoordinatorRecord[] {
     const unlocked = this.#lockEnds.takeExpired(now.monotonicMs);
     if (unlocked !== undefined) this.#locks.delete(unlocked);
     const expired = this.#sessions.expired(now.monotonicMs, DELETIONS_MAX);
@@ -325,13 +336,13 @@ export class ShareGroups {
    * Deletes share groups that have long had no members, and whose topics have all been permanently
    * deleted. As long as one of its topics exists, a group may still have unfinished jobs there.
    */
-  #expire(now: Now): CoordinatorRecord[] {
+  #expire(now: CoordinatorTime): CoordinatorRecord[] {
     const { offsetsRetentionMs, offsetsRetentionCheckIntervalMs } = this.#settings;
     const expired = [...this.#groups.values()].filter(
       ({ members, changedMs, topicIds }) =>
         members.size === 0 &&
-        expiryMsOf(now) - changedMs >= offsetsRetentionMs &&
-        this.#settings.isExpiryPaused?.(expiryMsOf(now)) !== true &&
+        expiryReferenceTimeMs(now) - changedMs >= offsetsRetentionMs &&
+        this.#settings.isExpiryPaused?.(expiryReferenceTimeMs(now)) !== true &&
         [...topicIds].every(
           (topicId) =>
             this.#deps.topics.byId(topicId) === undefined && !this.#deps.topics.isHidden(topicId),
@@ -345,11 +356,11 @@ export class ShareGroups {
 
   // ----------------------------------------------------------------------------------------------- state
 
-  replay(type: number, record: CoordinatorRecord, at: ReplayedAt): void {
+  replay(type: number, record: CoordinatorRecord, at: ReplayedRecordPosition): void {
     replayShareRecord(this.#groups, type, record, at.timestampMs, (id) => this.sizes.changed(id));
   }
 
-  loaded({ monotonicMs }: Now): void {
+  loaded({ monotonicMs }: CoordinatorTime): void {
     this.#expiryCheckMs = monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
     for (const { id, members } of this.#groups.values()) {
       const { sessionTimeoutMs } = this.#timesOf(id);

@@ -36,7 +36,7 @@ export function storageNameOf(topics: TopicCatalog, name: string): string {
 }
 
 /** Maps the topic name in an offset record to the name that clients see. Undefined if the topic is deleted. */
-export function liveNameOf(topics: TopicCatalog, storageName: string): string | undefined {
+export function liveTopicNameOf(topics: TopicCatalog, storageName: string): string | undefined {
   const topic = topics.findByStorageName(storageName);
   return topic === undefined || topics.isHidden(topic.topicId) ? undefined : topic.name;
 }

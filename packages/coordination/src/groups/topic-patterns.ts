@@ -4,7 +4,7 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { RE2JS } from 're2js';
-import { patternSize } from './pattern-size.ts';
+import { estimateRegexProgramSize } from './pattern-size.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 const PATTERN_MAX = 10_000;
@@ -14,7 +14,7 @@ const PATTERN_SIZE_MAX = 10_000;
  * How much pattern matching is done without a break: at worst about 50 ms. A step is one regex
  * instruction applied to one character of a topic name.
  */
-export const STEPS_PER_SLICE = 1_000_000;
+export const REGEX_STEPS_PER_SLICE = 1_000_000;
 /** The fixed cost of matching one topic name, whatever its length. */
 const STEPS_PER_NAME = 500;
 /** The size limit of the cache of compiled topic patterns, roughly in regex instructions. */
@@ -22,7 +22,7 @@ const KEPT_SIZE_MAX = 50_000;
 const KEPT_SIZE_MIN = 50;
 
 /** Estimates the worst-case cost of matching a topic name against a regex with this many instructions. */
-export const stepsToMatch = (instructions: number, name: string): number =>
+export const regexMatchCost = (instructions: number, name: string): number =>
   STEPS_PER_NAME + instructions * name.length;
 
 export class TopicPatterns {
@@ -49,7 +49,7 @@ export class TopicPatterns {
         `the topic pattern has ${pattern.length} characters; up to ${PATTERN_MAX} are allowed`,
       );
     }
-    const size = patternSize(pattern);
+    const size = estimateRegexProgramSize(pattern);
     checkSize(pattern, size);
     const compiled = compile(pattern);
     // The real size is checked too, because the estimate may not hold for other re2js versions.
@@ -89,7 +89,7 @@ function compile(pattern: string): RE2JS {
   }
 }
 
-export class PatternSearch {
+export class TopicPatternSearch {
   readonly groupId: string;
   readonly pattern: string;
   /** The names of the topics that match the pattern. It is final once `isComplete` is true. */
@@ -122,7 +122,7 @@ export class PatternSearch {
     let left = steps;
     while (!this.isComplete && left > 0) {
       const name = this.#names[this.#next++] ?? '';
-      left -= stepsToMatch(this.#instructions, name);
+      left -= regexMatchCost(this.#instructions, name);
       // Use `matcher()`: matching directly makes re2js cache an automaton of up to 8 MiB per
       // pattern.
       const matches = topics.find(name) !== undefined && this.#compiled.matcher(name).matches();

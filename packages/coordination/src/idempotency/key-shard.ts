@@ -3,18 +3,18 @@
  * time. When full, it refuses new keys, because evicting an old key would allow a duplicate write.
  */
 import { utf8Decode, utf8Encode, utf8EncodeShared } from '@relevo/base/bytes';
-import { FutureDates, isFutureDate } from '@relevo/base/future-dates';
-import type { StateSizes } from '@relevo/base/state-budgets';
-import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
+import { FutureDateTracker, isFutureDate } from '@relevo/base/future-dates';
+import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
+import { expiryReferenceTimeMs, EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
-  Decision,
-  CreatedState,
-  Now,
-  ReplayedAt,
+  CoordinatorDecision,
+  CreatedCoordinatorState,
+  CoordinatorTime,
+  ReplayedRecordPosition,
   RequestOf,
-  Shard,
+  CoordinatorStateShard,
 } from '../shard.ts';
 
 const SWEEP_MS = 1_000;
@@ -22,7 +22,7 @@ const EXPIRIES_PER_SWEEP = 5_000;
 /** The estimated memory of one stored idempotency key, not counting its value. */
 const ENTRY_BYTES = 200;
 
-export interface KeyCalls {
+export interface IdempotencyKeyCalls {
   /** Compare-and-swap: stores `value` if the key is new or its value is `expected`. Returns the resulting value. */
   swap: [
     { readonly key: string; readonly expected?: string | undefined; readonly value: string },
@@ -32,36 +32,43 @@ export interface KeyCalls {
   get: [{ readonly key: string }, string];
 }
 
-export interface KeyShardOptions {
+export interface IdempotencyKeyShardOptions {
   readonly retentionMs: number;
   readonly bytesMax: number;
 }
 
-type KeyDecision = Decision<string, never>;
+type KeyDecision = CoordinatorDecision<string, never>;
 
-export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
-  readonly #options: KeyShardOptions;
+export class IdempotencyKeyShard implements CoordinatorStateShard<
+  RequestOf<IdempotencyKeyCalls>,
+  string,
+  never
+> {
+  readonly #options: IdempotencyKeyShardOptions;
   /** The value of each key, with the least recently changed key first. */
   readonly #entries = new Map<string, { readonly value: string; readonly changedMs: number }>();
-  readonly #futureDates = new FutureDates<string>();
+  readonly #futureDates = new FutureDateTracker<string>();
   #bytes = 0;
   #sweepMs = 0;
 
-  constructor(options: KeyShardOptions) {
+  constructor(options: IdempotencyKeyShardOptions) {
     this.#options = options;
   }
 
-  handle(call: RequestOf<KeyCalls>, to: CallId): KeyDecision {
+  handle(call: RequestOf<IdempotencyKeyCalls>, to: CallId): KeyDecision {
     const present = this.#entries.get(call.request.key)?.value;
     if (call.kind === 'get' || (present !== undefined && present !== call.request.expected)) {
-      return { ...EMPTY_DECISION, replies: [{ to, outcome: { response: present ?? '' } }] };
+      return {
+        ...EMPTY_COORDINATOR_DECISION,
+        replies: [{ to, outcome: { response: present ?? '' } }],
+      };
     }
     const { key, expected, value } = call.request;
     if (expected === undefined && this.#bytes >= this.#options.bytesMax) {
       const message =
         'there is no room for more idempotency keys and record ids: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';
       return {
-        ...EMPTY_DECISION,
+        ...EMPTY_COORDINATOR_DECISION,
         replies: [{ to, outcome: { refusal: { code: 'THROTTLED', message } } }],
       };
     }
@@ -69,17 +76,20 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     return { records, replies: [{ to, outcome: { response: value } }], notices: [] };
   }
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     return { idempotency_keys: this.#bytes };
   }
 
-  createdState({ kind, request }: RequestOf<KeyCalls>): CreatedState | undefined {
+  createdState({
+    kind,
+    request,
+  }: RequestOf<IdempotencyKeyCalls>): CreatedCoordinatorState | undefined {
     const isNew =
       kind === 'swap' && request.expected === undefined && !this.#entries.has(request.key);
     return isNew ? { kinds: ['idempotency_keys'], code: 'THROTTLED' } : undefined;
   }
 
-  replay(record: CoordinatorRecord, { timestampMs: changedMs }: ReplayedAt): void {
+  replay(record: CoordinatorRecord, { timestampMs: changedMs }: ReplayedRecordPosition): void {
     const key = utf8Decode(record.key);
     const before = this.#entries.get(key);
     if (before !== undefined) this.#bytes -= ENTRY_BYTES + before.value.length;
@@ -90,8 +100,8 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     this.#bytes += ENTRY_BYTES + value.length;
   }
 
-  tick(now: Now): KeyDecision {
-    const expiryMs = expiryMsOf(now);
+  tick(now: CoordinatorTime): KeyDecision {
+    const expiryMs = expiryReferenceTimeMs(now);
     const { retentionMs } = this.#options;
     this.#futureDates.keepOnly(this.#entries);
     const records: CoordinatorRecord[] = [];
@@ -106,7 +116,7 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
       else if (!isFutureDate(changedMs, now.wallMs)) break;
     }
     this.#sweepMs = now.monotonicMs + SWEEP_MS;
-    return { ...EMPTY_DECISION, records };
+    return { ...EMPTY_COORDINATOR_DECISION, records };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -114,11 +124,11 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
   }
 
   loaded(): KeyDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   topicsChanged(): KeyDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   /** Does nothing: this coordinator answers every call at once, so it has no waiting calls to drop. */

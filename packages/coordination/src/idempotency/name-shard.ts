@@ -4,47 +4,47 @@
  * notice, looks up their jobs, and deletes a name by swapping in the empty string.
  */
 import { utf8Decode, utf8EncodeShared } from '@relevo/base/bytes';
-import type { StateSizes } from '@relevo/base/state-budgets';
-import { EMPTY_DECISION } from '../shard.ts';
+import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
+import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
-  Decision,
-  CreatedState,
-  Now,
-  ReplayedAt,
+  CoordinatorDecision,
+  CreatedCoordinatorState,
+  CoordinatorTime,
+  ReplayedRecordPosition,
   RequestOf,
-  Shard,
+  CoordinatorStateShard,
 } from '../shard.ts';
-import type { KeyCalls, KeyShard } from './key-shard.ts';
+import type { IdempotencyKeyCalls, IdempotencyKeyShard } from './key-shard.ts';
 
 /** The keys of names start with this. Idempotency keys are in base64, and so have no colon. */
-export const NAME_PREFIX = 'job:';
+export const JOB_NAME_KEY_PREFIX = 'job:';
 /** The estimated memory of one name, not counting its value. */
 const ENTRY_BYTES = 250;
 /** A final error, so that a refused name does not hold up the other records of its producer. */
 const FULL = 'POLICY_VIOLATION';
 
 /** A live view of one coordinator's names, by key. Each change of a name makes a new entry. */
-export type StoredNames = ReadonlyMap<string, { readonly value: string }>;
+export type StoredJobNames = ReadonlyMap<string, { readonly value: string }>;
 
-export interface NameShardOptions {
+export interface JobNameShardOptions {
   readonly bytesMax: number;
   readonly noticeEveryMs: number;
 }
 
-type Call = RequestOf<KeyCalls>;
-type NameDecision = Decision<string, StoredNames>;
+type Call = RequestOf<IdempotencyKeyCalls>;
+type NameDecision = CoordinatorDecision<string, StoredJobNames>;
 
 /** The coordinator of one partition of `__relevo_idempotency`. It passes all that is no name on to `keys`. */
-export class NameShard implements Shard<Call, string, StoredNames> {
-  readonly #options: NameShardOptions;
-  readonly #keys: KeyShard;
+export class JobNameShard implements CoordinatorStateShard<Call, string, StoredJobNames> {
+  readonly #options: JobNameShardOptions;
+  readonly #keys: IdempotencyKeyShard;
   readonly #names = new Map<string, { readonly value: string }>();
   #bytes = 0;
   #noticeMs = 0;
 
-  constructor(options: NameShardOptions, keys: KeyShard) {
+  constructor(options: JobNameShardOptions, keys: IdempotencyKeyShard) {
     this.#options = options;
     this.#keys = keys;
   }
@@ -53,12 +53,15 @@ export class NameShard implements Shard<Call, string, StoredNames> {
     if (!isName(call)) return this.#keys.handle(call, to);
     const present = this.#names.get(call.request.key)?.value;
     if (call.kind === 'get' || present !== call.request.expected)
-      return { ...EMPTY_DECISION, replies: [{ to, outcome: { response: present ?? '' } }] };
+      return {
+        ...EMPTY_COORDINATOR_DECISION,
+        replies: [{ to, outcome: { response: present ?? '' } }],
+      };
     if (present === undefined && this.#bytes >= this.#options.bytesMax) {
       const message =
         'there is no room for more names of jobs: let the queues catch up, or change share.job.names.max.bytes or share.job.names.retention.ms';
       return {
-        ...EMPTY_DECISION,
+        ...EMPTY_COORDINATOR_DECISION,
         replies: [{ to, outcome: { refusal: { code: FULL, message } } }],
       };
     }
@@ -79,11 +82,11 @@ export class NameShard implements Shard<Call, string, StoredNames> {
     return isName(call);
   }
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     return { ...this.#keys.sizes(), job_names: this.#bytes };
   }
 
-  createdState(call: Call): CreatedState | undefined {
+  createdState(call: Call): CreatedCoordinatorState | undefined {
     if (!isName(call)) return this.#keys.createdState(call);
     const isNew =
       call.kind === 'swap' &&
@@ -92,9 +95,9 @@ export class NameShard implements Shard<Call, string, StoredNames> {
     return isNew ? { kinds: ['job_names'], code: FULL } : undefined;
   }
 
-  replay(record: CoordinatorRecord, at: ReplayedAt): void {
+  replay(record: CoordinatorRecord, at: ReplayedRecordPosition): void {
     const key = utf8Decode(record.key);
-    if (!key.startsWith(NAME_PREFIX)) return this.#keys.replay(record, at);
+    if (!key.startsWith(JOB_NAME_KEY_PREFIX)) return this.#keys.replay(record, at);
     const before = this.#names.get(key);
     if (before !== undefined) this.#bytes -= ENTRY_BYTES + before.value.length;
     if (record.value === null) return void this.#names.delete(key);
@@ -103,10 +106,10 @@ export class NameShard implements Shard<Call, string, StoredNames> {
     this.#bytes += ENTRY_BYTES + value.length;
   }
 
-  tick(now: Now): NameDecision {
+  tick(now: CoordinatorTime): NameDecision {
     if (this.#names.size === 0 || now.monotonicMs < this.#noticeMs) return this.#keys.tick(now);
     this.#noticeMs = now.monotonicMs + this.#options.noticeEveryMs;
-    return { ...EMPTY_DECISION, notices: [this.#names] };
+    return { ...EMPTY_COORDINATOR_DECISION, notices: [this.#names] };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -115,15 +118,15 @@ export class NameShard implements Shard<Call, string, StoredNames> {
   }
 
   loaded(): NameDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   topicsChanged(): NameDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   /** Does nothing, because this coordinator answers every call at once. */
   abandonCall(): void {}
 }
 
-const isName = ({ request }: Call): boolean => request.key.startsWith(NAME_PREFIX);
+const isName = ({ request }: Call): boolean => request.key.startsWith(JOB_NAME_KEY_PREFIX);

@@ -5,10 +5,17 @@
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { EMPTY_DECISION } from '../shard.ts';
-import type { CallId, CoordinatorRecord, Decision, Now, RequestOf, Shard } from '../shard.ts';
+import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  CoordinatorDecision,
+  CoordinatorTime,
+  RequestOf,
+  CoordinatorStateShard,
+} from '../shard.ts';
 
-export const CHUNKS_TOPIC: typeof MIRROR_STATE_TOPIC = MIRROR_STATE_TOPIC;
+export const MIRROR_STATE_CHUNKS_TOPIC: typeof MIRROR_STATE_TOPIC = MIRROR_STATE_TOPIC;
 
 const SWEEP_MS = 10_000;
 const DELETIONS_PER_SWEEP = 2_000;
@@ -20,17 +27,21 @@ interface ChunkId {
   readonly number: number;
 }
 
-export interface ChunkCalls {
+export interface MirrorStateChunkCalls {
   /** Stores a chunk. The response is empty. */
   write: [ChunkId & { readonly content: Uint8Array }, Uint8Array];
   /** Returns the content of a chunk, which is empty if the chunk is unknown. */
   read: [ChunkId, Uint8Array];
 }
 
-type ChunkDecision = Decision<Uint8Array, never>;
+type ChunkDecision = CoordinatorDecision<Uint8Array, never>;
 type IsObsolete = (mirror: string, stateId: string) => boolean;
 
-export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, never> {
+export class MirrorStateChunkShard implements CoordinatorStateShard<
+  RequestOf<MirrorStateChunkCalls>,
+  Uint8Array,
+  never
+> {
   readonly #isObsolete: IsObsolete;
   readonly #chunks = new Map<string, Uint8Array>();
   #sweepMs = 0;
@@ -39,7 +50,7 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
     this.#isObsolete = isObsolete;
   }
 
-  handle({ kind, request }: RequestOf<ChunkCalls>, to: CallId): ChunkDecision {
+  handle({ kind, request }: RequestOf<MirrorStateChunkCalls>, to: CallId): ChunkDecision {
     const key = `${request.mirror} ${request.stateId} ${request.number}`;
     const records = kind === 'write' ? [{ key: utf8Encode(key), value: request.content }] : [];
     const response = (kind === 'read' ? this.#chunks.get(key) : undefined) ?? NO_BYTES;
@@ -51,7 +62,7 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
     else this.#chunks.set(utf8Decode(key), Uint8Array.from(value));
   }
 
-  tick({ monotonicMs }: Now): ChunkDecision {
+  tick({ monotonicMs }: CoordinatorTime): ChunkDecision {
     this.#sweepMs = monotonicMs + SWEEP_MS;
     const obsolete = [...this.#chunks.keys()].filter((key) => {
       const [mirror = '', stateId = ''] = key.split(' ');
@@ -60,7 +71,7 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
     const records = obsolete
       .slice(0, DELETIONS_PER_SWEEP)
       .map((key) => ({ key: utf8Encode(key), value: null }));
-    return { ...EMPTY_DECISION, records };
+    return { ...EMPTY_COORDINATOR_DECISION, records };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -68,11 +79,11 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
   }
 
   loaded(): ChunkDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   topicsChanged(): ChunkDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   /** Does nothing: this coordinator answers every call at once, so it has no waiting calls to drop. */

@@ -1,20 +1,20 @@
 /** Tracks the MQTT connections of each broker process, and the time of its last heartbeat. */
-import type { SessionCalls, StoredClient } from './session-calls.ts';
+import type { MqttSessionCalls, StoredMqttClient } from './session-calls.ts';
 
 /** After this long without a heartbeat from a broker, its MQTT clients count as disconnected. */
-export const HOST_TIMEOUT_MS = 6_000;
+export const MQTT_HOST_BROKER_TIMEOUT_MS = 6_000;
 
 interface Host {
   /** The broker's connected clients, by the serial number of their connection. */
-  readonly clients: Map<number, StoredClient>;
+  readonly clients: Map<number, StoredMqttClient>;
   /** The time of the broker's last heartbeat. If undefined, the timeout starts at the next check. */
   heardMs?: number;
 }
 
-export class ConnectionHosts {
+export class MqttHostBrokers {
   readonly #hosts = new Map<string, Host>();
 
-  changed(client: StoredClient | undefined, before: StoredClient | undefined): void {
+  changed(client: StoredMqttClient | undefined, before: StoredMqttClient | undefined): void {
     if (before?.state === 'connected') {
       const { host, serial } = before.connection;
       const clients = this.#hosts.get(host)?.clients;
@@ -22,7 +22,7 @@ export class ConnectionHosts {
     }
     if (client?.state === 'connected') {
       const { host, serial } = client.connection;
-      const clients = this.#hosts.get(host)?.clients ?? new Map<number, StoredClient>();
+      const clients = this.#hosts.get(host)?.clients ?? new Map<number, StoredMqttClient>();
       this.#hosts.set(host, { clients: clients.set(serial, client) });
     }
   }
@@ -33,9 +33,9 @@ export class ConnectionHosts {
    * that the coordinator does not know (`unknown`).
    */
   heartbeat(
-    { host: name, serials, lastSerial }: SessionCalls['heartbeat'][0],
+    { host: name, serials, lastSerial }: MqttSessionCalls['heartbeat'][0],
     nowMs: number,
-  ): { readonly lost: StoredClient[]; readonly unknown: readonly number[] } {
+  ): { readonly lost: StoredMqttClient[]; readonly unknown: readonly number[] } {
     const host = this.#hosts.get(name);
     if (host === undefined) return { lost: [], unknown: serials };
     host.heardMs = nowMs;
@@ -49,10 +49,10 @@ export class ConnectionHosts {
   }
 
   /** Returns the MQTT clients of the brokers whose heartbeats have timed out. */
-  clientsOfLostBrokers(nowMs: number): StoredClient[] {
+  clientsOfLostBrokers(nowMs: number): StoredMqttClient[] {
     return [...this.#hosts.values()].flatMap((host) => {
       host.heardMs ??= nowMs;
-      return nowMs - host.heardMs > HOST_TIMEOUT_MS ? [...host.clients.values()] : [];
+      return nowMs - host.heardMs > MQTT_HOST_BROKER_TIMEOUT_MS ? [...host.clients.values()] : [];
     });
   }
 }

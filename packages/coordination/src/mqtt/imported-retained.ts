@@ -1,41 +1,51 @@
 /** Imports the retained MQTT messages of mirrored topics, or rebuilds them after such a topic is truncated. */
-import { truncatesLogs, ofType, splitPartitionKey, localMirrorOf } from '../carried/entries.ts';
-import type { ImportedTopic, StateImport } from '../carried/entries.ts';
-import type { Steps } from '../shard.ts';
-import { movedOffsets, localPartitionKey } from './imported-sessions.ts';
-import { scanStart } from './retained-scan.ts';
-import type { Offsets, RetainedMessage } from './session-calls.ts';
-import type { Table } from './table.ts';
+import {
+  stateImportTruncatesLogs,
+  mirroredEntriesOfType,
+  splitMqttPartitionKey,
+  localMirrorOf,
+} from '../carried/entries.ts';
+import type { ImportedTopic, MirroredStateImport } from '../carried/entries.ts';
+import type { CoordinatorRecordSteps } from '../shard.ts';
+import { translateMqttOffsets, localMqttPartitionKey } from './imported-sessions.ts';
+import { retainedScanStartOffset } from './retained-scan.ts';
+import type { MqttPartitionOffsets, RetainedMessage } from './session-calls.ts';
+import type { MqttStateTable } from './table.ts';
 
 interface Tables {
-  readonly messages: Table<RetainedMessage>;
-  readonly topics: Table<{ ends: Offsets }>;
-  readonly positions: Table<{ offset: number }>;
+  readonly messages: MqttStateTable<RetainedMessage>;
+  readonly topics: MqttStateTable<{ ends: MqttPartitionOffsets }>;
+  readonly positions: MqttStateTable<{ offset: number }>;
 }
 
-export function* importRetained(adoption: StateImport, tables: Tables): Steps {
+export function* importRetainedMessages(
+  adoption: MirroredStateImport,
+  tables: Tables,
+): CoordinatorRecordSteps {
   const { messages, topics, positions } = tables;
   const { entries } = adoption;
   const placement = (sourceId: string): ImportedTopic | undefined =>
     localMirrorOf(adoption, sourceId);
-  const read = ofType(entries, 'position').map(({ rowId, offset }) => [rowId, offset] as const);
-  const reached = movedOffsets(Object.fromEntries(read), placement);
+  const read = mirroredEntriesOfType(entries, 'position').map(
+    ({ rowId, offset }) => [rowId, offset] as const,
+  );
+  const reached = translateMqttOffsets(Object.fromEntries(read), placement);
   const others = new Map(adoption.topics);
-  for (const { rowId, ends } of ofType(entries, 'topic')) {
+  for (const { rowId, ends } of mirroredEntriesOfType(entries, 'topic')) {
     const topic = placement(rowId);
     if (topic === undefined) continue;
     others.delete(topic.topicId);
     yield [
-      ...topics.write(topic.topicId, { ends: movedOffsets(ends, placement) }),
+      ...topics.write(topic.topicId, { ends: translateMqttOffsets(ends, placement) }),
       ...keysOf(topic).flatMap((key) => positions.write(key, { offset: reached[key] ?? 0 })),
     ];
   }
   const carried = new Set<string>();
-  for (const { rowId: name, ...message } of ofType(entries, 'message')) {
-    const place = localPartitionKey(message.partition, placement);
+  for (const { rowId: name, ...message } of mirroredEntriesOfType(entries, 'message')) {
+    const place = localMqttPartitionKey(message.partition, placement);
     if (place === undefined || message.offset >= place.end) continue;
     const here = messages.rows.get(name);
-    if (here && adoption.isOwnTopic(splitPartitionKey(here.partition)[0])) {
+    if (here && adoption.isOwnTopic(splitMqttPartitionKey(here.partition)[0])) {
       adoption.note(
         "these MQTT names keep the retained message of this cluster's own topics",
         name,
@@ -46,7 +56,7 @@ export function* importRetained(adoption: StateImport, tables: Tables): Steps {
     yield messages.write(name, { ...message, partition: place.key });
   }
   for (const [name, message] of messages.rows) {
-    const [topicId, partition] = splitPartitionKey(message.partition);
+    const [topicId, partition] = splitMqttPartitionKey(message.partition);
     const topic = adoption.topics.get(topicId);
     if (
       topic &&
@@ -57,14 +67,14 @@ export function* importRetained(adoption: StateImport, tables: Tables): Steps {
   }
   // Scan the truncated log for retained messages again. If the newest retained message of an MQTT
   // topic was truncated away, the one before it must take its place.
-  for (const topic of truncatesLogs(adoption) ? others.values() : []) {
+  for (const topic of stateImportTruncatesLogs(adoption) ? others.values() : []) {
     const origins = topics.rows.get(topic.topicId)?.ends;
     if (origins === undefined) continue;
-    const ends = movedOffsets(origins, () => topic);
+    const ends = translateMqttOffsets(origins, () => topic);
     yield [
       ...topics.write(topic.topicId, { ends }),
       ...keysOf(topic).flatMap((key) =>
-        positions.write(key, { offset: scanStart(ends[key] ?? 0) }),
+        positions.write(key, { offset: retainedScanStartOffset(ends[key] ?? 0) }),
       ),
     ];
   }

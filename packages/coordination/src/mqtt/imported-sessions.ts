@@ -3,41 +3,50 @@
  * that it reads fails over. An existing local session with the same client id is kept instead if it
  * connected more recently, or belongs to another user.
  */
-import { truncatesLogs, ofType, splitPartitionKey } from '../carried/entries.ts';
-import type { ImportedTopic, StateImport } from '../carried/entries.ts';
-import type { CoordinatorRecord, Steps } from '../shard.ts';
-import type { Offsets, SessionState, StoredClient } from './session-calls.ts';
+import {
+  stateImportTruncatesLogs,
+  mirroredEntriesOfType,
+  splitMqttPartitionKey,
+} from '../carried/entries.ts';
+import type { ImportedTopic, MirroredStateImport } from '../carried/entries.ts';
+import type { CoordinatorRecord, CoordinatorRecordSteps } from '../shard.ts';
+import type { MqttPartitionOffsets, MqttSessionState, StoredMqttClient } from './session-calls.ts';
 
 /** A placeholder connection id for copied MQTT sessions. It matches no real connection. */
 const NO_CONNECTION = { host: '', serial: 0 };
 
-export interface WholeSession extends SessionState {
-  readonly client: StoredClient;
+export interface MqttSessionWithClient extends MqttSessionState {
+  readonly client: StoredMqttClient;
 }
 
 interface Sessions {
   readonly ids: readonly string[];
-  readonly find: (clientId: string) => WholeSession | undefined;
+  readonly find: (clientId: string) => MqttSessionWithClient | undefined;
   /** Returns log records that replace an MQTT session, or delete it if `session` is missing. Its will is dropped. */
-  readonly write: (clientId: string, session?: WholeSession) => CoordinatorRecord[];
-  readonly mayReplace: (user: string, session: StoredClient) => boolean;
+  readonly write: (clientId: string, session?: MqttSessionWithClient) => CoordinatorRecord[];
+  readonly mayReplace: (user: string, session: StoredMqttClient) => boolean;
   readonly userEpoch: (user: string) => number;
 }
 
 /** Finds the local topic for a topic id in an imported MQTT session. Without one, its offsets are dropped. */
 type Placement = (topicId: string) => Pick<ImportedTopic, 'topicId' | 'endOf'> | undefined;
 
-export function* importSessions(adoption: StateImport, sessions: Sessions): Steps {
+export function* importMqttSessions(
+  adoption: MirroredStateImport,
+  sessions: Sessions,
+): CoordinatorRecordSteps {
   const { phase, entries, topics, copies, note, wallMs } = adoption;
-  const [names, copied] = [namesOf(topics), namesOf(copies)];
-  const reads = ({ progress }: SessionState): boolean =>
+  const [names, copied] = [importedTopicNames(topics), importedTopicNames(copies)];
+  const reads = ({ progress }: MqttSessionState): boolean =>
     progress?.topics.some((name) => names.has(name)) === true;
-  const progresses = new Map(ofType(entries, 'progress').map((one) => [one.rowId, one.progress]));
+  const progresses = new Map(
+    mirroredEntriesOfType(entries, 'progress').map((one) => [one.rowId, one.progress]),
+  );
   const filters = new Map(
-    ofType(entries, 'subscriptions').map((one) => [one.rowId, one.subscriptions]),
+    mirroredEntriesOfType(entries, 'subscriptions').map((one) => [one.rowId, one.subscriptions]),
   );
   const others = new Set(sessions.ids);
-  for (const { rowId: id, ...client } of ofType(entries, 'client')) {
+  for (const { rowId: id, ...client } of mirroredEntriesOfType(entries, 'client')) {
     const source = { client, progress: progresses.get(id), subscriptions: filters.get(id) ?? [] };
     const read = source.progress?.topics ?? [];
     if (read.length > 0 && !reads(source)) continue;
@@ -72,7 +81,7 @@ export function* importSessions(adoption: StateImport, sessions: Sessions): Step
     });
   }
   const inPlace: Placement = (topicId) => topics.get(topicId) ?? { topicId, endOf: () => Infinity };
-  for (const id of truncatesLogs(adoption) ? others : []) {
+  for (const id of stateImportTruncatesLogs(adoption) ? others : []) {
     const session = sessions.find(id);
     if (session === undefined || !reads(session)) continue;
     // When this cluster goes back to mirroring the other one, delete the MQTT sessions that read
@@ -83,33 +92,36 @@ export function* importSessions(adoption: StateImport, sessions: Sessions): Step
   }
 }
 
-export const namesOf = (topics: StateImport['topics']): Set<string> =>
+export const importedTopicNames = (topics: MirroredStateImport['topics']): Set<string> =>
   new Set([...topics.values()].map(({ name }) => name));
 
 /** Translates a `TOPIC_ID/PARTITION` key to this cluster's topic id. Also returns that partition's end offset. */
-export function localPartitionKey(
+export function localMqttPartitionKey(
   key: string,
   placement: Placement,
 ): { key: string; end: number } | undefined {
-  const [topicId, partition] = splitPartitionKey(key);
+  const [topicId, partition] = splitMqttPartitionKey(key);
   const topic = placement(topicId);
   return topic && { key: `${topic.topicId}/${partition}`, end: topic.endOf(partition) };
 }
 
-export const movedOffsets = (offsets: Offsets, placement: Placement): Offsets =>
+export const translateMqttOffsets = (
+  offsets: MqttPartitionOffsets,
+  placement: Placement,
+): MqttPartitionOffsets =>
   Object.fromEntries(
     Object.entries(offsets).flatMap(([key, offset]) => {
-      const place = localPartitionKey(key, placement);
+      const place = localMqttPartitionKey(key, placement);
       return place ? [[place.key, Math.min(offset, place.end)]] : [];
     }),
   );
 
 /** Returns a copy of an MQTT session that is marked offline, with its offsets mapped to this cluster's topics. */
 function moved(
-  { client, subscriptions, progress }: WholeSession,
+  { client, subscriptions, progress }: MqttSessionWithClient,
   placement: Placement,
   atMs: number,
-): WholeSession {
+): MqttSessionWithClient {
   const lastLeft =
     client.state === 'connected'
       ? { atMs, reason: 'its topics changed their cluster' }
@@ -118,16 +130,16 @@ function moved(
     client: { ...client, state: 'offline', connection: NO_CONNECTION, lastLeft },
     subscriptions: subscriptions.map((one) => ({
       ...one,
-      from: movedOffsets(one.from, placement),
+      from: translateMqttOffsets(one.from, placement),
     })),
     progress: progress && {
       ...progress,
-      positions: movedOffsets(progress.positions, placement),
+      positions: translateMqttOffsets(progress.positions, placement),
       retained: progress.retained.map((one) =>
-        one.before ? { ...one, before: movedOffsets(one.before, placement) } : one,
+        one.before ? { ...one, before: translateMqttOffsets(one.before, placement) } : one,
       ),
       flights: progress.flights.flatMap((flight) => {
-        const place = localPartitionKey(flight.partition, placement);
+        const place = localMqttPartitionKey(flight.partition, placement);
         return place && flight.offset < place.end ? { ...flight, partition: place.key } : [];
       }),
     },

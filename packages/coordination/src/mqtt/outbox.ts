@@ -9,28 +9,45 @@
  * new coordinator writes an identical batch, which the log deduplicates.
  */
 import { partitionName } from '@relevo/base/ids';
-import { ofType } from '../carried/entries.ts';
-import type { StateImport } from '../carried/entries.ts';
-import { EMPTY_DECISION } from '../shard.ts';
-import type { CallId, CoordinatorRecord, Decision, Now, Reply, Steps } from '../shard.ts';
-import { namesOf } from './imported-sessions.ts';
-import type { BatchProducer, Lane, OutboxEntry, SessionCalls } from './session-calls.ts';
-import { Table } from './table.ts';
-import { Waiters, reply } from './waiters.ts';
+import { mirroredEntriesOfType } from '../carried/entries.ts';
+import type { MirroredStateImport } from '../carried/entries.ts';
+import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  CoordinatorDecision,
+  CoordinatorTime,
+  CoordinatorReply,
+  CoordinatorRecordSteps,
+} from '../shard.ts';
+import { importedTopicNames } from './imported-sessions.ts';
+import type {
+  MqttOutboxProducer,
+  MqttOutboxLane,
+  MqttOutboxEntry,
+  MqttSessionCalls,
+} from './session-calls.ts';
+import { MqttStateTable } from './table.ts';
+import { WaitingMqttCalls, coordinatorReply } from './waiters.ts';
 import type { WillIndex } from './will-index.ts';
 
-interface Batch extends BatchProducer {
+interface Batch extends MqttOutboxProducer {
   /** The number of MQTT messages in the batch, counted from the front of the partition's queue. */
   readonly count: number;
 }
 
-export class Outbox {
-  readonly #entries = new Table<OutboxEntry>('outbox', (...change) => this.#index(...change));
-  readonly #batches = new Table<Batch>('batch');
-  readonly #lanes = new Map<string, Lane & { readonly entries: Map<string, OutboxEntry> }>();
+export class MqttMessageOutbox {
+  readonly #entries = new MqttStateTable<MqttOutboxEntry>('outbox', (...change) =>
+    this.#index(...change),
+  );
+  readonly #batches = new MqttStateTable<Batch>('batch');
+  readonly #lanes = new Map<
+    string,
+    MqttOutboxLane & { readonly entries: Map<string, MqttOutboxEntry> }
+  >();
   /** The number of outbox entries of each client id. */
   readonly #counts = new Map<string, number>();
-  readonly #flushes = new Waiters<string>();
+  readonly #flushes = new WaitingMqttCalls<string>();
   readonly #wills: WillIndex;
   #lastId = 0;
 
@@ -46,7 +63,7 @@ export class Outbox {
     return this.#entries.bytes;
   }
 
-  get lanes(): Lane[] {
+  get lanes(): MqttOutboxLane[] {
     return [...this.#lanes.values()].map(({ topic, partition }) => ({ topic, partition }));
   }
 
@@ -54,7 +71,7 @@ export class Outbox {
     return this.#counts.has(clientId);
   }
 
-  add(entry: OutboxEntry): CoordinatorRecord[] {
+  add(entry: MqttOutboxEntry): CoordinatorRecord[] {
     return this.#entries.write(String(++this.#lastId), entry);
   }
 
@@ -63,11 +80,14 @@ export class Outbox {
    * Batches keep their producer id, so a batch that the source did write is recognized as a
    * duplicate.
    */
-  *importEntries({ topics, entries }: StateImport): Steps {
-    const names = namesOf(topics);
-    const carried = ofType(entries, 'outbox').sort((a, b) => Number(a.rowId) - Number(b.rowId));
-    const batches = new Map(ofType(entries, 'batch').map((one) => [one.rowId, one]));
-    const nameOf = ({ topic, partition }: Lane): string => partitionName(topic, partition);
+  *importEntries({ topics, entries }: MirroredStateImport): CoordinatorRecordSteps {
+    const names = importedTopicNames(topics);
+    const carried = mirroredEntriesOfType(entries, 'outbox').sort(
+      (a, b) => Number(a.rowId) - Number(b.rowId),
+    );
+    const batches = new Map(mirroredEntriesOfType(entries, 'batch').map((one) => [one.rowId, one]));
+    const nameOf = ({ topic, partition }: MqttOutboxLane): string =>
+      partitionName(topic, partition);
     for (const name of new Set(
       [...this.lanes, ...carried].filter(({ topic }) => names.has(topic)).map(nameOf),
     ))
@@ -80,26 +100,30 @@ export class Outbox {
       ];
   }
 
-  flush(clientId: string, to: CallId, now: Now): Decision<null, never> {
-    if (!this.has(clientId)) return { ...EMPTY_DECISION, replies: reply(to, null) };
+  flush(clientId: string, to: CallId, now: CoordinatorTime): CoordinatorDecision<null, never> {
+    if (!this.has(clientId))
+      return { ...EMPTY_COORDINATOR_DECISION, replies: coordinatorReply(to, null) };
     this.#flushes.add(to, clientId, now);
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   nextBatch(
-    { lane, written, isRefused, producer, bytesMax }: SessionCalls['nextBatch'][0],
+    { lane, written, isRefused, producer, bytesMax }: MqttSessionCalls['nextBatch'][0],
     to: CallId,
-  ): Decision<SessionCalls['nextBatch'][1], never> {
+  ): CoordinatorDecision<MqttSessionCalls['nextBatch'][1], never> {
     const name = partitionName(lane.topic, lane.partition);
     const waiting = [...(this.#lanes.get(name)?.entries ?? [])];
     const present = this.#batches.rows.get(name);
     const finished = waiting.splice(0, present?.count ?? 0);
     if (present !== undefined && (present.id !== written?.id || present.epoch !== written.epoch)) {
       const entries = finished.map(([, entry]) => entry);
-      return { ...EMPTY_DECISION, replies: reply(to, { producer: present, entries }) };
+      return {
+        ...EMPTY_COORDINATOR_DECISION,
+        replies: coordinatorReply(to, { producer: present, entries }),
+      };
     }
     if (isRefused === true) waiting.unshift(...finished.splice(0));
-    const entries: OutboxEntry[] = [];
+    const entries: MqttOutboxEntry[] = [];
     let room = bytesMax;
     for (const [, entry] of waiting) {
       room -= entry.recordBytes;
@@ -115,14 +139,14 @@ export class Outbox {
         ...this.#batches.write(name, next),
       ],
       replies: [
-        ...reply(to, next === undefined ? null : { producer, entries }),
+        ...coordinatorReply(to, next === undefined ? null : { producer, entries }),
         ...this.#flushes.answer((id) => (done.get(id) === this.#counts.get(id) ? null : undefined)),
       ],
       notices: [],
     };
   }
 
-  expire(now: Now): Reply<never>[] {
+  expire(now: CoordinatorTime): CoordinatorReply<never>[] {
     return this.#flushes.expire(
       now,
       'the log has not yet accepted a will or a QoS 2 message of this client',
@@ -138,7 +162,11 @@ export class Outbox {
     this.#batches.replay(key, value);
   }
 
-  #index(id: string, added: OutboxEntry | undefined, removed: OutboxEntry | undefined): void {
+  #index(
+    id: string,
+    added: MqttOutboxEntry | undefined,
+    removed: MqttOutboxEntry | undefined,
+  ): void {
     this.#lastId = Math.max(this.#lastId, Number(id));
     this.#wills.changed(added, removed);
     const entry = added ?? removed;
@@ -148,7 +176,7 @@ export class Outbox {
     const lane = this.#lanes.get(name) ?? {
       topic,
       partition,
-      entries: new Map<string, OutboxEntry>(),
+      entries: new Map<string, MqttOutboxEntry>(),
     };
     if (added === undefined) lane.entries.delete(id);
     else lane.entries.set(id, added);

@@ -9,4 +9,5 @@
  */
 const LOOK_BACK_OFFSETS = 100_000;
 
-export const scanStart = (origin: number): number => Math.max(0, origin - LOOK_BACK_OFFSETS);
+export const retainedScanStartOffset = (origin: number): number =>
+  Math.max(0, origin - LOOK_BACK_OFFSETS);

@@ -5,26 +5,26 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
-import { filterCovers } from '@relevo/domain/mqtt-names';
-import { splitPartitionKey } from '../carried/entries.ts';
-import type { StateImport, StateImporter } from '../carried/entries.ts';
-import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
+import type { StateMemoryBudgets, StateHeapBytesByKind } from '@relevo/base/state-budgets';
+import { mqttFilterCovers } from '@relevo/domain/mqtt-names';
+import { splitMqttPartitionKey } from '../carried/entries.ts';
+import type { MirroredStateImport, MirroredStateImporter } from '../carried/entries.ts';
+import { expiryReferenceTimeMs, EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
-  Decision,
-  Now,
+  CoordinatorDecision,
+  CoordinatorTime,
   RequestOf,
   ResponseOf,
-  Shard,
-  Steps,
+  CoordinatorStateShard,
+  CoordinatorRecordSteps,
 } from '../shard.ts';
-import { importRetained } from './imported-retained.ts';
-import { scanStart } from './retained-scan.ts';
-import type { Offsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
-import { Table } from './table.ts';
-import { Waiters, reply } from './waiters.ts';
+import { importRetainedMessages } from './imported-retained.ts';
+import { retainedScanStartOffset } from './retained-scan.ts';
+import type { MqttPartitionOffsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
+import { MqttStateTable } from './table.ts';
+import { WaitingMqttCalls, coordinatorReply } from './waiters.ts';
 
 const TICK_MS = 1_000;
 const PAGE_BYTES = 64 * 1024;
@@ -38,12 +38,15 @@ const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
 
 export type { RetainedMessage };
 
-export interface RetainedCalls {
+export interface RetainedMessageCalls {
   /**
    * Starts scanning a topic for retained messages, from somewhat before the offsets `ends`. Returns
    * the partitions' origins: `ends`, or those of an earlier call if the topic is already being scanned.
    */
-  follow: [{ readonly topicId: string; readonly ends: Offsets | undefined }, Offsets | null];
+  follow: [
+    { readonly topicId: string; readonly ends: MqttPartitionOffsets | undefined },
+    MqttPartitionOffsets | null,
+  ];
   /** Removes a limited number of a deleted topic's retained messages. Repeat the call until none are left. */
   unfollow: [{ readonly topicId: string }, null];
   /**
@@ -78,81 +81,95 @@ export interface RetainedPage {
 }
 
 /** The topics to scan for retained messages, and the offset at which each partition's scan resumes (default 0). */
-export interface ScannedTopics {
+export interface RetainedScanTopics {
   readonly topicIds: readonly string[];
-  readonly positions: Offsets;
+  readonly positions: MqttPartitionOffsets;
   /** The end offsets that the partitions had when MQTT first used their topics (default 0). */
-  readonly origins: Offsets;
+  readonly origins: MqttPartitionOffsets;
 }
 
-type RetainedDecision = Decision<ResponseOf<RetainedCalls>, ScannedTopics>;
+type RetainedDecision = CoordinatorDecision<ResponseOf<RetainedMessageCalls>, RetainedScanTopics>;
 
-export class RetainedShard
+export class RetainedMessageShard
   implements
-    Shard<RequestOf<RetainedCalls>, ResponseOf<RetainedCalls>, ScannedTopics>,
-    StateImporter
+    CoordinatorStateShard<
+      RequestOf<RetainedMessageCalls>,
+      ResponseOf<RetainedMessageCalls>,
+      RetainedScanTopics
+    >,
+    MirroredStateImporter
 {
-  readonly #messages = new Table<RetainedMessage>('message', (name, message) =>
+  readonly #messages = new MqttStateTable<RetainedMessage>('message', (name, message) =>
     this.#changed(name, message),
   );
-  readonly #topics = new Table<{ ends: Offsets }>('topic');
-  readonly #stored = new Table<{ offset: number }>('position', (partition, row) => {
+  readonly #topics = new MqttStateTable<{ ends: MqttPartitionOffsets }>('topic');
+  readonly #stored = new MqttStateTable<{ offset: number }>('position', (partition, row) => {
     if (row === undefined) this.#positions.delete(partition);
     else this.#positions.set(partition, row.offset);
   });
   /** The offset up to which each partition was scanned for retained messages. The persisted offset may be lower. */
   readonly #positions = new Map<string, number>();
   readonly #expiries = new DeadlineQueue<string>();
-  readonly #finds = new Waiters<RetainedQuery>();
+  readonly #finds = new WaitingMqttCalls<RetainedQuery>();
   readonly #bytesMax: number;
-  readonly #budgets: StateBudgets;
+  readonly #budgets: StateMemoryBudgets;
   /** The sorted names of the retained messages, or undefined while the shard is loading. */
   #names: string[] | undefined;
   #tickMs = 0;
 
-  constructor(bytesMax: number, budgets: StateBudgets) {
+  constructor(bytesMax: number, budgets: StateMemoryBudgets) {
     this.#budgets = budgets;
     this.#bytesMax = bytesMax;
   }
 
-  handle({ kind, request }: RequestOf<RetainedCalls>, to: CallId, now: Now): RetainedDecision {
+  handle(
+    { kind, request }: RequestOf<RetainedMessageCalls>,
+    to: CallId,
+    now: CoordinatorTime,
+  ): RetainedDecision {
     switch (kind) {
       case 'follow':
         return this.#follow(request, to);
       case 'unfollow':
         return {
-          ...EMPTY_DECISION,
+          ...EMPTY_COORDINATOR_DECISION,
           records: this.#unfollow(request.topicId),
-          replies: reply(to, null),
+          replies: coordinatorReply(to, null),
         };
       case 'index':
         return this.#index(request, to);
       case 'count':
-        return { ...EMPTY_DECISION, replies: reply(to, this.#messages.rows.size) };
+        return {
+          ...EMPTY_COORDINATOR_DECISION,
+          replies: coordinatorReply(to, this.#messages.rows.size),
+        };
       case 'find':
         if (this.#hasReached(request.before))
-          return { ...EMPTY_DECISION, replies: reply(to, this.#find(request)) };
+          return {
+            ...EMPTY_COORDINATOR_DECISION,
+            replies: coordinatorReply(to, this.#find(request)),
+          };
         this.#finds.add(to, request, now);
-        return EMPTY_DECISION;
+        return EMPTY_COORDINATOR_DECISION;
     }
   }
 
-  importState(adoption: StateImport): Steps {
-    return importRetained(adoption, {
+  importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
+    return importRetainedMessages(adoption, {
       messages: this.#messages,
       topics: this.#topics,
       positions: this.#stored,
     });
   }
 
-  tick(now: Now): RetainedDecision {
+  tick(now: CoordinatorTime): RetainedDecision {
     const records = [...this.#positions].flatMap(([partition, offset]) =>
       this.#stored.rows.get(partition)?.offset === offset
         ? []
         : this.#stored.write(partition, { offset }),
     );
     for (let count = 0; count < DELETIONS_MAX; count++) {
-      const name = this.#expiries.takeExpired(expiryMsOf(now));
+      const name = this.#expiries.takeExpired(expiryReferenceTimeMs(now));
       if (name === undefined) {
         this.#tickMs = now.monotonicMs + TICK_MS;
         break;
@@ -178,7 +195,7 @@ export class RetainedShard
     return this.#tickMs;
   }
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     return { mqtt_retained: this.#messages.heapBytes };
   }
 
@@ -189,26 +206,28 @@ export class RetainedShard
 
   loaded(): RetainedDecision {
     this.#names = [...this.#messages.rows.keys()].toSorted();
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   topicsChanged(): RetainedDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   abandonCall(call: CallId): void {
     this.#finds.forget(call);
   }
 
-  #follow({ topicId, ends }: RetainedCalls['follow'][0], to: CallId): RetainedDecision {
+  #follow({ topicId, ends }: RetainedMessageCalls['follow'][0], to: CallId): RetainedDecision {
     const known = this.#topics.rows.get(topicId);
     if (known !== undefined || ends === undefined)
-      return { ...EMPTY_DECISION, replies: reply(to, known?.ends ?? null) };
-    const starts = Object.entries(ends).map(([key, end]) => [key, scanStart(end)] as const);
+      return { ...EMPTY_COORDINATOR_DECISION, replies: coordinatorReply(to, known?.ends ?? null) };
+    const starts = Object.entries(ends).map(
+      ([key, end]) => [key, retainedScanStartOffset(end)] as const,
+    );
     const positions = starts.flatMap(([key, offset]) => this.#stored.write(key, { offset }));
     return {
       records: [...this.#topics.write(topicId, { ends }), ...positions],
-      replies: reply(to, ends),
+      replies: coordinatorReply(to, ends),
       notices: [{ topicIds: [topicId], positions: Object.fromEntries(starts), origins: ends }],
     };
   }
@@ -226,12 +245,19 @@ export class RetainedShard
   }
 
   #index(
-    { partition, from, to: offset, changes, isBeforeOrigin, liveTopics }: RetainedCalls['index'][0],
+    {
+      partition,
+      from,
+      to: offset,
+      changes,
+      isBeforeOrigin,
+      liveTopics,
+    }: RetainedMessageCalls['index'][0],
     to: CallId,
   ): RetainedDecision {
     if (from !== (this.#positions.get(partition) ?? 0)) {
       const refusal = { code: 'NOT_COORDINATOR', message: 'the position has changed' } as const;
-      return { ...EMPTY_DECISION, replies: [{ to, outcome: { refusal } }] };
+      return { ...EMPTY_COORDINATOR_DECISION, replies: [{ to, outcome: { refusal } }] };
     }
     const dropped: string[] = [];
     let addedBytes = 0;
@@ -243,7 +269,7 @@ export class RetainedShard
       const isElsewhere =
         present !== undefined &&
         present.partition !== partition &&
-        liveTopics.has(splitPartitionKey(present.partition)[0]);
+        liveTopics.has(splitMqttPartitionKey(present.partition)[0]);
       if (isBeforeOrigin && isElsewhere && present.timestampMs >= (message?.timestampMs ?? 0))
         return [];
       const size = message?.bytes.length ?? 0;
@@ -264,16 +290,20 @@ export class RetainedShard
     const woken = this.#finds.answer(({ before, after }) =>
       this.#hasReached(before, { [partition]: offset }) ? { messages: [], after } : undefined,
     );
-    return { ...EMPTY_DECISION, records, replies: [...reply(to, dropped), ...woken] };
+    return {
+      ...EMPTY_COORDINATOR_DECISION,
+      records,
+      replies: [...coordinatorReply(to, dropped), ...woken],
+    };
   }
 
-  #hasReached(wanted: Offsets, moved: Offsets = {}): boolean {
+  #hasReached(wanted: MqttPartitionOffsets, moved: MqttPartitionOffsets = {}): boolean {
     return Object.entries(wanted).every(
       ([partition, offset]) => (moved[partition] ?? this.#positions.get(partition) ?? 0) >= offset,
     );
   }
 
-  #find(query: RetainedCalls['find'][0]): RetainedCalls['find'][1] {
+  #find(query: RetainedMessageCalls['find'][0]): RetainedMessageCalls['find'][1] {
     const room = { bytes: PAGE_BYTES, names: PAGE_NAMES };
     const first = this.#page(query, room);
     const more: RetainedPage[] = [];
@@ -299,7 +329,7 @@ export class RetainedShard
       if (
         message &&
         message.offset < (before[message.partition] ?? 0) &&
-        filterCovers(filter, name)
+        mqttFilterCovers(filter, name)
       ) {
         messages.push(message);
         room.bytes -= message.bytes.length;

@@ -3,9 +3,9 @@ import type { Principal } from '@relevo/base/ports';
 import type { MqttClient, MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
 
 /** Offsets, keyed by `TOPIC_ID/PARTITION`. */
-export type Offsets = Readonly<Record<string, number>>;
+export type MqttPartitionOffsets = Readonly<Record<string, number>>;
 
-export interface ConnectionId {
+export interface MqttConnectionId {
   /** Identifies the broker process. It changes with each restart. */
   readonly host: string;
   /** A counter that grows with each connection to that broker process. */
@@ -13,7 +13,7 @@ export interface ConnectionId {
 }
 
 /** The user who last connected to an MQTT session. */
-export interface SessionOwner {
+export interface MqttSessionOwner {
   readonly user: string;
   /** Distinguishes the user from a deleted one of the same name. Default: 0. */
   readonly userEpoch?: number;
@@ -21,9 +21,9 @@ export interface SessionOwner {
   readonly hadPassword?: boolean;
 }
 
-export interface StoredClient extends MqttClient, SessionOwner {
+export interface StoredMqttClient extends MqttClient, MqttSessionOwner {
   /** The MQTT client's latest connection. Changes to the session from earlier connections are refused. */
-  readonly connection: ConnectionId;
+  readonly connection: MqttConnectionId;
   readonly isResumed: boolean;
   /** Grows with each connection of the client, so that partition leaders can fence its older ones. Default: 0. */
   readonly epoch?: number;
@@ -36,7 +36,7 @@ export interface StoredSubscription {
   readonly retainAsPublished: boolean;
   readonly identifier?: number | undefined;
   /** The offset at which the MQTT subscription starts in each partition. Removed once delivery has passed it. */
-  readonly from: Offsets;
+  readonly from: MqttPartitionOffsets;
 }
 
 export interface RetainedMessage {
@@ -51,13 +51,13 @@ export interface RetainedMessage {
 export interface RetainedQuery {
   readonly filter: string;
   /** The offsets at which the subscription began. Only retained messages from before them are returned. */
-  readonly before: Offsets;
+  readonly before: MqttPartitionOffsets;
   /** The cursor for paging: only names that sort after this one are returned. */
   readonly after: string;
 }
 
 /** An MQTT delivery that the client has not acknowledged. Only the message's position is stored, not its content. */
-export interface StoredInFlight {
+export interface StoredMqttInFlight {
   readonly packetId: number;
   readonly qos: 0 | 1 | 2;
   readonly retain: boolean;
@@ -70,35 +70,37 @@ export interface StoredInFlight {
   readonly isReleased: boolean;
 }
 
-export interface Progress {
+export interface MqttDeliveryProgress {
   /** The next offset to deliver to the MQTT client, for each partition. Deliveries in flight are stored separately. */
-  readonly positions: Offsets;
+  readonly positions: MqttPartitionOffsets;
   /** The topics that the MQTT session was reading when it was saved. */
   readonly topics: readonly string[];
   /**
    * The subscriptions that have yet to get their retained messages. `before` has the offsets at
    * which a subscription began; it is omitted if it is the same as in the previous entry.
    */
-  readonly retained: readonly (Omit<RetainedQuery, 'before'> & { readonly before?: Offsets })[];
+  readonly retained: readonly (Omit<RetainedQuery, 'before'> & {
+    readonly before?: MqttPartitionOffsets;
+  })[];
   readonly missedRecords: number;
-  readonly flights: readonly StoredInFlight[];
+  readonly flights: readonly StoredMqttInFlight[];
   readonly lastPacketId: number;
   /** The packet ids of the device's QoS 2 messages that wait for PUBREL. */
   readonly received: readonly number[];
 }
 
-export interface SessionState {
+export interface MqttSessionState {
   readonly subscriptions: readonly StoredSubscription[];
-  readonly progress: Progress | undefined;
+  readonly progress: MqttDeliveryProgress | undefined;
 }
 
-export interface Lane {
+export interface MqttOutboxLane {
   readonly topic: string;
   readonly partition: number;
 }
 
 /** An MQTT will or QoS 2 message that the coordinator stores until it is written to its topic. */
-export interface OutboxEntry extends Lane {
+export interface MqttOutboxEntry extends MqttOutboxLane {
   readonly clientId: string;
   /** The epoch of the client's MQTT connection. Partition leaders use it to fence older connections. Default: 0. */
   readonly epoch?: number;
@@ -107,7 +109,7 @@ export interface OutboxEntry extends Lane {
   readonly bytes: Uint8Array;
 }
 
-export interface Will extends OutboxEntry {
+export interface Will extends MqttOutboxEntry {
   readonly name: string;
   readonly delaySeconds: number;
   /** The user whose ACLs are checked when the will is published. */
@@ -115,42 +117,42 @@ export interface Will extends OutboxEntry {
   readonly host?: string | undefined;
 }
 
-export interface BatchProducer {
+export interface MqttOutboxProducer {
   readonly id: number;
   readonly epoch: number;
 }
 
-export interface OfConnection {
+export interface MqttConnectionRef {
   readonly clientId: string;
-  readonly connection: ConnectionId;
+  readonly connection: MqttConnectionId;
 }
 
-export interface SessionCalls {
+export interface MqttSessionCalls {
   /** Checks that the user may use this MQTT client id. Returns the latest connection that used the id, if any. */
   admit: [
     Pick<MqttClient, 'clientId' | 'user'>,
-    (StoredClient & { readonly ageMs?: number }) | null,
+    (StoredMqttClient & { readonly ageMs?: number }) | null,
   ];
   /** Returns the MQTT clients that have a certain will message, identified by its `willKey`. */
-  withWill: [{ readonly key: string }, readonly StoredClient[]];
+  withWill: [{ readonly key: string }, readonly StoredMqttClient[]];
   /** Attaches a new connection to an MQTT session. Returns null if `replaces` is not its latest connection. */
   connect: [
     {
-      readonly client: Omit<StoredClient, 'state' | 'connectedMs' | 'isResumed'>;
-      readonly replaces: ConnectionId | undefined;
+      readonly client: Omit<StoredMqttClient, 'state' | 'connectedMs' | 'isResumed'>;
+      readonly replaces: MqttConnectionId | undefined;
       readonly cleanStart: boolean;
       readonly will: Will | undefined;
     },
-    null | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean }),
+    null | (MqttSessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean }),
   ];
   /** Saves an MQTT session atomically and idempotently. Returns false if this connection no longer owns it. */
   save: [
-    OfConnection & {
+    MqttConnectionRef & {
       readonly number: number;
       /** The session's subscriptions, or undefined if they have not changed. */
       readonly subscriptions: readonly StoredSubscription[] | undefined;
-      readonly progress: Progress;
-      readonly outbox: readonly OutboxEntry[];
+      readonly progress: MqttDeliveryProgress;
+      readonly outbox: readonly MqttOutboxEntry[];
       /**
        * The topics of the QoS 2 messages whose PUBREL this call saves. The call is refused while
        * one of these topics is being switched over to another cluster. That cluster would not learn
@@ -163,7 +165,7 @@ export interface SessionCalls {
   /** Waits until the client's pending will and QoS 2 messages are written to their topics. */
   flush: [{ readonly clientId: string }, null];
   leave: [
-    OfConnection & {
+    MqttConnectionRef & {
       readonly reason: string;
       readonly sendsWill: boolean;
       readonly expirySeconds?: number | undefined;
@@ -178,24 +180,30 @@ export interface SessionCalls {
   /** Returns the next batch of wills and QoS 2 messages to write, and removes the batch that `written` identifies. */
   nextBatch: [
     {
-      readonly lane: Lane;
-      readonly written: BatchProducer | undefined;
-      readonly producer: BatchProducer;
+      readonly lane: MqttOutboxLane;
+      readonly written: MqttOutboxProducer | undefined;
+      readonly producer: MqttOutboxProducer;
       /** True if the partition refused the previous batch's producer id, so that the batch must be built again. */
       readonly isRefused?: boolean;
       readonly bytesMax: number;
     },
-    { readonly producer: BatchProducer; readonly entries: readonly OutboxEntry[] } | null,
+    { readonly producer: MqttOutboxProducer; readonly entries: readonly MqttOutboxEntry[] } | null,
   ];
   read: [
     { readonly clientId: string },
-    (SessionState & { readonly client: StoredClient; readonly will: string | undefined }) | null,
+    (
+      | (MqttSessionState & {
+          readonly client: StoredMqttClient;
+          readonly will: string | undefined;
+        })
+      | null
+    ),
   ];
   /**
    * Ends an MQTT session. Returns false, and does nothing, if the client has reconnected since the
    * given connection.
    */
-  delete: [OfConnection, boolean];
+  delete: [MqttConnectionRef, boolean];
   list: [MqttClientQuery, MqttClientList];
   /** Counts the offline sessions whose device was last connected to this broker. */
   countOffline: [{ readonly broker: number }, number];

@@ -1,6 +1,6 @@
 /** Checks which user owns an MQTT session. Other users cannot resume it, and it ends when its user is deleted. */
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
-import type { SessionOwner, StoredClient } from './session-calls.ts';
+import type { MqttSessionOwner, StoredMqttClient } from './session-calls.ts';
 
 export interface UserCatalog {
   /** Maps each deleted user's name to the sequence number of its last deletion. A returned map never changes. */
@@ -8,7 +8,7 @@ export interface UserCatalog {
   hasPassword(user: string): boolean;
 }
 
-export class SessionOwners {
+export class MqttSessionOwners {
   readonly #users: UserCatalog | undefined;
   #swept: ReadonlyMap<string, number> | undefined;
 
@@ -20,12 +20,12 @@ export class SessionOwners {
     return this.#users?.deleted().get(user) ?? 0;
   }
 
-  isDeleted({ user, userEpoch = 0 }: SessionOwner): boolean {
+  isDeleted({ user, userEpoch = 0 }: MqttSessionOwner): boolean {
     return this.epochOf(user) > userEpoch;
   }
 
   /** Whether `user` may connect with the client id of this session. */
-  mayReplace(user: string, session: StoredClient): boolean {
+  mayReplace(user: string, session: StoredMqttClient): boolean {
     if (session.user === user || session.user === ANONYMOUS_NAME || this.isDeleted(session))
       return true;
     // Another user may take over an offline session's client id if the owner's password was
@@ -35,7 +35,7 @@ export class SessionOwners {
     return state === 'offline' && hadPassword && this.#users?.hasPassword(session.user) === false;
   }
 
-  mayResume({ user, userEpoch = 0 }: SessionOwner, session: SessionOwner): boolean {
+  mayResume({ user, userEpoch = 0 }: MqttSessionOwner, session: MqttSessionOwner): boolean {
     // Any user may resume an anonymous session, so that enabling authentication loses no sessions.
     if (session.user === ANONYMOUS_NAME) return true;
     // A re-created user must not resume the session of a deleted user of the same name. Also
@@ -47,7 +47,7 @@ export class SessionOwners {
   }
 
   /** Yields the sessions of deleted users. After a full pass, it scans again only when another user is deleted. */
-  *ofDeletedUsers(clients: Iterable<StoredClient>): Generator<StoredClient> {
+  *ofDeletedUsers(clients: Iterable<StoredMqttClient>): Generator<StoredMqttClient> {
     const deleted = this.#users?.deleted();
     if (deleted === this.#swept) return;
     for (const client of clients)

@@ -8,40 +8,40 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets, StateHeapBytesByKind } from '@relevo/base/state-budgets';
 import type { MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
-import type { StateImport, StateImporter } from '../carried/entries.ts';
-import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
+import type { MirroredStateImport, MirroredStateImporter } from '../carried/entries.ts';
+import { expiryReferenceTimeMs, EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
   CallId,
   CallRefusal,
   CoordinatorRecord,
-  Decision,
-  CreatedState,
-  Now,
+  CoordinatorDecision,
+  CreatedCoordinatorState,
+  CoordinatorTime,
   RequestOf,
   ResponseOf,
-  Shard,
-  Steps,
+  CoordinatorStateShard,
+  CoordinatorRecordSteps,
 } from '../shard.ts';
-import { importSessions, namesOf } from './imported-sessions.ts';
-import { ConnectionHosts } from './hosts.ts';
-import { Outbox } from './outbox.ts';
+import { importMqttSessions, importedTopicNames } from './imported-sessions.ts';
+import { MqttHostBrokers } from './hosts.ts';
+import { MqttMessageOutbox } from './outbox.ts';
 import type {
-  ConnectionId,
-  Lane,
-  OfConnection,
-  OutboxEntry,
-  Progress,
-  SessionCalls,
-  SessionState,
-  StoredClient,
+  MqttConnectionId,
+  MqttOutboxLane,
+  MqttConnectionRef,
+  MqttOutboxEntry,
+  MqttDeliveryProgress,
+  MqttSessionCalls,
+  MqttSessionState,
+  StoredMqttClient,
   Will,
 } from './session-calls.ts';
-import { SessionOwners } from './session-owners.ts';
+import { MqttSessionOwners } from './session-owners.ts';
 import type { UserCatalog } from './session-owners.ts';
-import { Table } from './table.ts';
-import { reply } from './waiters.ts';
+import { MqttStateTable } from './table.ts';
+import { coordinatorReply } from './waiters.ts';
 import { WillIndex } from './will-index.ts';
 
 const TICK_MS = 200;
@@ -53,7 +53,7 @@ const ENDED_MS = 7 * 24 * 3_600_000;
 const ENDED_MAX = 10_000;
 const SHARD_BYTES_MAX = 256 * 1024 * 1024;
 
-export const TAKEN_OVER = 'another connection took over its client id';
+export const MQTT_TAKEOVER_REASON = 'another connection took over its client id';
 export const BROKER_LOST: Pick<Request<'leave'>, 'reason' | 'sendsWill'> = {
   reason: 'its broker failed, or lost contact with the cluster',
   sendsWill: true,
@@ -61,38 +61,48 @@ export const BROKER_LOST: Pick<Request<'leave'>, 'reason' | 'sendsWill'> = {
 const USER_DELETED = { reason: 'its user was deleted', sendsWill: false, expirySeconds: 0 };
 const DELETED = { reason: 'an operator deleted its session', sendsWill: true, expirySeconds: 0 };
 
-type Request<Kind extends keyof SessionCalls> = SessionCalls[Kind][0];
-type SessionDecision = Decision<ResponseOf<SessionCalls>, Lane>;
+type Request<Kind extends keyof MqttSessionCalls> = MqttSessionCalls[Kind][0];
+type SessionDecision = CoordinatorDecision<ResponseOf<MqttSessionCalls>, MqttOutboxLane>;
 
 interface Change {
   readonly records: readonly CoordinatorRecord[];
-  readonly outbox?: readonly OutboxEntry[];
+  readonly outbox?: readonly MqttOutboxEntry[];
 }
 
 /** Chooses the partition for an MQTT will message. Returns undefined if its user may no longer publish it. */
-export type WillPartitioner = (will: Will, client: StoredClient) => number | undefined;
+export type WillPartitioner = (will: Will, client: StoredMqttClient) => number | undefined;
 
 /** Returns the error to answer with if the topic is frozen, so that its sessions may not change. */
 type HoldOn = (topic: string) => CallRefusal | undefined;
 
 /** The coordinator of MQTT sessions. It notifies its broker when wills or QoS 2 messages wait to be written. */
-export class SessionShard
-  implements Shard<RequestOf<SessionCalls>, ResponseOf<SessionCalls>, Lane>, StateImporter
+export class MqttSessionShard
+  implements
+    CoordinatorStateShard<
+      RequestOf<MqttSessionCalls>,
+      ResponseOf<MqttSessionCalls>,
+      MqttOutboxLane
+    >,
+    MirroredStateImporter
 {
-  readonly #clients = new Table<StoredClient>('client', (id, client, before) => {
+  readonly #clients = new MqttStateTable<StoredMqttClient>('client', (id, client, before) => {
     this.#hosts.changed(client, before);
     this.#schedule(id);
   });
   readonly #willIndex = new WillIndex();
-  readonly #wills = new Table<Will>('will', (id, will, before) => {
+  readonly #wills = new MqttStateTable<Will>('will', (id, will, before) => {
     this.#willIndex.changed(will, before);
     this.#schedule(id);
   });
-  readonly #subscriptions = new Table<Pick<SessionState, 'subscriptions'>>('subscriptions');
-  readonly #progress = new Table<{ progress: Progress; connection: ConnectionId; number: number }>(
-    'progress',
+  readonly #subscriptions = new MqttStateTable<Pick<MqttSessionState, 'subscriptions'>>(
+    'subscriptions',
   );
-  readonly #outbox = new Outbox(this.#willIndex);
+  readonly #progress = new MqttStateTable<{
+    progress: MqttDeliveryProgress;
+    connection: MqttConnectionId;
+    number: number;
+  }>('progress');
+  readonly #outbox = new MqttMessageOutbox(this.#willIndex);
   readonly #tables = [
     this.#clients,
     this.#wills,
@@ -100,17 +110,17 @@ export class SessionShard
     this.#progress,
     this.#outbox,
   ];
-  readonly #hosts = new ConnectionHosts();
+  readonly #hosts = new MqttHostBrokers();
   /** When each offline client's will or session expiry is due. It is wall-clock time, so that it survives failover. */
   readonly #offline = new DeadlineQueue<string>();
   /** The offline sessions that end by the expiry time; see `isLasting`. */
   readonly #lasting = new DeadlineQueue<string>();
   readonly #ended = new DeadlineQueue<string>();
   readonly #placeWill: WillPartitioner;
-  readonly #owners: SessionOwners;
+  readonly #owners: MqttSessionOwners;
   readonly #holdOn: HoldOn | undefined;
   readonly #mappedTopics: readonly string[];
-  readonly #budgets: StateBudgets | undefined;
+  readonly #budgets: StateMemoryBudgets | undefined;
   #tickMs = 0;
 
   constructor(
@@ -118,16 +128,20 @@ export class SessionShard
     users?: UserCatalog,
     holdOn?: HoldOn,
     mappedTopics: readonly string[] = [],
-    budgets?: StateBudgets,
+    budgets?: StateMemoryBudgets,
   ) {
     this.#budgets = budgets;
     this.#mappedTopics = mappedTopics;
     this.#holdOn = holdOn;
-    this.#owners = new SessionOwners(users);
+    this.#owners = new MqttSessionOwners(users);
     this.#placeWill = placeWill;
   }
 
-  handle({ kind, request }: RequestOf<SessionCalls>, to: CallId, now: Now): SessionDecision {
+  handle(
+    { kind, request }: RequestOf<MqttSessionCalls>,
+    to: CallId,
+    now: CoordinatorTime,
+  ): SessionDecision {
     switch (kind) {
       case 'admit': {
         const previous = this.#clients.rows.get(request.clientId);
@@ -135,7 +149,7 @@ export class SessionShard
         return this.#decision(
           refusal
             ? [{ to, outcome: { refusal } }]
-            : reply(
+            : coordinatorReply(
                 to,
                 previous ? { ...previous, ageMs: now.wallMs - previous.connectedMs } : null,
               ),
@@ -144,7 +158,7 @@ export class SessionShard
       case 'withWill': {
         const ids = this.#willIndex.clientIds(request.key);
         return this.#decision(
-          reply(
+          coordinatorReply(
             to,
             ids.flatMap((id) => this.#clients.rows.get(id) ?? []),
           ),
@@ -160,47 +174,52 @@ export class SessionShard
         return this.#outbox.nextBatch(request, to);
       case 'leave': {
         const client = this.#heldBy(request);
-        return this.#decision(reply(to, null), client && [this.#disconnect(client, request, now)]);
+        return this.#decision(
+          coordinatorReply(to, null),
+          client && [this.#disconnect(client, request, now)],
+        );
       }
       case 'heartbeat': {
         const { lost, unknown } = this.#hosts.heartbeat(request, now.monotonicMs);
-        return this.#decision(reply(to, unknown), some(this.#losses(lost, now)));
+        return this.#decision(coordinatorReply(to, unknown), some(this.#losses(lost, now)));
       }
       case 'read': {
         const client = this.#clients.rows.get(request.clientId);
         const will = this.#wills.rows.get(request.clientId)?.name;
         return this.#decision(
-          reply(to, client ? { client, will, ...this.#stateOf(client) } : null),
+          coordinatorReply(to, client ? { client, will, ...this.#stateOf(client) } : null),
         );
       }
       case 'delete':
         return this.#delete(request, to, now);
       case 'list':
-        return this.#decision(reply(to, pageOf([...this.#clients.rows.values()], request)));
+        return this.#decision(
+          coordinatorReply(to, pageOf([...this.#clients.rows.values()], request)),
+        );
       case 'countOffline': {
         const { length } = [...this.#clients.rows.values()].filter(
           ({ state, broker, address }) =>
             state === 'offline' && broker === request.broker && address !== '',
         );
-        return this.#decision(reply(to, length));
+        return this.#decision(coordinatorReply(to, length));
       }
       case 'isSubscribed': {
         const isSubscribed = [...this.#subscriptions.rows.values()].some(({ subscriptions }) =>
           subscriptions.some(({ filter }) => filter === request.filter),
         );
-        return this.#decision(reply(to, isSubscribed));
+        return this.#decision(coordinatorReply(to, isSubscribed));
       }
     }
   }
 
-  *importState(adoption: StateImport): Steps {
+  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
     // When this cluster changes from source to mirror, drop the stored MQTT wills. The devices now
     // use the other cluster, so publishing their wills would wrongly report them as offline.
-    const left = adoption.phase === 'rejoining' ? namesOf(adoption.topics) : undefined;
+    const left = adoption.phase === 'rejoining' ? importedTopicNames(adoption.topics) : undefined;
     for (const [id, { topic }] of this.#wills.rows)
       if (left?.has(topic)) yield this.#wills.write(id, undefined);
     yield* this.#outbox.importEntries(adoption);
-    yield* importSessions(adoption, {
+    yield* importMqttSessions(adoption, {
       ids: [...this.#clients.rows.keys()],
       mayReplace: (user, session) => this.#owners.mayReplace(user, session),
       userEpoch: (user) => this.#owners.epochOf(user),
@@ -224,11 +243,11 @@ export class SessionShard
     });
   }
 
-  needsFreshState({ kind }: RequestOf<SessionCalls>): boolean {
+  needsFreshState({ kind }: RequestOf<MqttSessionCalls>): boolean {
     return kind !== 'leave' && kind !== 'nextBatch';
   }
 
-  tick(now: Now): SessionDecision {
+  tick(now: CoordinatorTime): SessionDecision {
     this.#tickMs = now.monotonicMs + TICK_MS;
     const decision = this.#decision(this.#outbox.expire(now), some(this.#dueChanges(now)));
     return { ...decision, notices: [...decision.notices, ...this.#outbox.lanes] };
@@ -238,11 +257,14 @@ export class SessionShard
     return this.#bytes === 0 ? undefined : this.#tickMs;
   }
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     return { mqtt_sessions: this.#tables.reduce((sum, { heapBytes }) => sum + heapBytes, 0) };
   }
 
-  createdState({ kind, request }: RequestOf<SessionCalls>): CreatedState | undefined {
+  createdState({
+    kind,
+    request,
+  }: RequestOf<MqttSessionCalls>): CreatedCoordinatorState | undefined {
     if (kind !== 'connect') return undefined;
     const { clientId, expirySeconds } = request.client;
     if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
@@ -261,37 +283,41 @@ export class SessionShard
   }
 
   loaded(): SessionDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   topicsChanged(): SessionDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   get #bytes(): number {
     return this.#tables.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
-  #connect(request: Request<'connect'>, to: CallId, now: Now): SessionDecision {
+  #connect(request: Request<'connect'>, to: CallId, now: CoordinatorTime): SessionDecision {
     const { clientId } = request.client;
-    const accept = (client: StoredClient, change?: Change): SessionDecision => {
+    const accept = (client: StoredMqttClient, change?: Change): SessionDecision => {
       const { isResumed } = client;
       const state = isResumed ? this.#stateOf(client) : { subscriptions: [], progress: undefined };
       const hasOutbox = this.#outbox.has(clientId) || (change?.outbox ?? []).length > 0;
-      return this.#decision(reply(to, { ...state, isResumed, hasOutbox }), change && [change]);
+      return this.#decision(
+        coordinatorReply(to, { ...state, isResumed, hasOutbox }),
+        change && [change],
+      );
     };
     const repeated = this.#heldBy(request.client);
     if (repeated !== undefined) return accept(repeated);
     const previous = this.#clients.rows.get(clientId);
     if (previous !== undefined && !isSameConnection(previous.connection, request.replaces))
-      return this.#decision(reply(to, null));
-    const left = previous?.state === 'connected' ? offline(previous, TAKEN_OVER, now) : previous;
+      return this.#decision(coordinatorReply(to, null));
+    const left =
+      previous?.state === 'connected' ? offline(previous, MQTT_TAKEOVER_REASON, now) : previous;
     const exists = left?.state === 'offline' && !isExpired(left, now);
     const isResumed = exists && !request.cleanStart && this.#owners.mayResume(request.client, left);
     const isKept = isResumed && request.client.expirySeconds > 0;
     const held = exists && this.#ifHeld(this.#topicDependencies(left, isKept), to);
     if (held) return held;
-    const client: StoredClient = {
+    const client: StoredMqttClient = {
       ...request.client,
       state: 'connected',
       connectedMs: now.wallMs,
@@ -313,7 +339,7 @@ export class SessionShard
    * them is frozen for a switch to another cluster, because that cluster's copy would miss the
    * change.
    */
-  #topicDependencies(client: StoredClient, isKept = false): readonly string[] {
+  #topicDependencies(client: StoredMqttClient, isKept = false): readonly string[] {
     if (client.expirySeconds === 0) return [];
     const { subscriptions, progress } = this.#stateOf(client);
     const { topics = [], received = [] } = progress ?? {};
@@ -332,7 +358,7 @@ export class SessionShard
     return refusal && this.#decision([{ to, outcome: { refusal } }]);
   }
 
-  #refusal(user: string, previous: StoredClient | undefined): CallRefusal | undefined {
+  #refusal(user: string, previous: StoredMqttClient | undefined): CallRefusal | undefined {
     if (previous === undefined || previous.state === 'ended') {
       const message = 'there is no room for more MQTT sessions: lower mqtt.session.expiry.max.ms';
       return this.#bytes > SHARD_BYTES_MAX ? { code: 'POLICY_VIOLATION', message } : undefined;
@@ -343,16 +369,22 @@ export class SessionShard
     return { code: 'GROUP_AUTHORIZATION_FAILED', message };
   }
 
-  #delete({ clientId, connection }: OfConnection, to: CallId, now: Now): SessionDecision {
+  #delete(
+    { clientId, connection }: MqttConnectionRef,
+    to: CallId,
+    now: CoordinatorTime,
+  ): SessionDecision {
     const client = this.#clients.rows.get(clientId);
-    if (client === undefined || client.state === 'ended') return this.#decision(reply(to, true));
-    if (!isSameConnection(client.connection, connection)) return this.#decision(reply(to, false));
+    if (client === undefined || client.state === 'ended')
+      return this.#decision(coordinatorReply(to, true));
+    if (!isSameConnection(client.connection, connection))
+      return this.#decision(coordinatorReply(to, false));
     const held = this.#ifHeld(this.#topicDependencies(client), to);
-    return held ?? this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
+    return held ?? this.#decision(coordinatorReply(to, true), [this.#leave(client, DELETED, now)]);
   }
 
   /** Handles an MQTT disconnect. The client cannot shorten its session's expiry while its topics are frozen. */
-  #disconnect(client: StoredClient, farewell: Request<'leave'>, now: Now): Change {
+  #disconnect(client: StoredMqttClient, farewell: Request<'leave'>, now: CoordinatorTime): Change {
     const { sendsWill, expirySeconds = client.expirySeconds } = farewell;
     const hold =
       expirySeconds < client.expirySeconds && this.#holdOnAny(this.#topicDependencies(client));
@@ -363,26 +395,26 @@ export class SessionShard
 
   #save(request: Request<'save'>, to: CallId): SessionDecision {
     const { clientId, connection, number, progress, subscriptions, outbox } = request;
-    if (this.#heldBy(request) === undefined) return this.#decision(reply(to, false));
+    if (this.#heldBy(request) === undefined) return this.#decision(coordinatorReply(to, false));
     const last = this.#progress.rows.get(clientId);
     if (
       last !== undefined &&
       isSameConnection(last.connection, connection) &&
       last.number >= number
     )
-      return this.#decision(reply(to, true));
+      return this.#decision(coordinatorReply(to, true));
     const published = [...outbox.map(({ topic }) => topic), ...(request.releasedTopics ?? [])];
     const held = this.#ifHeld([...progress.topics, ...published], to);
     if (held) return held;
     const records = this.#progress.write(clientId, { progress, connection, number });
     if (subscriptions) records.push(...this.#subscriptions.write(clientId, { subscriptions }));
-    return this.#decision(reply(to, true), [{ records, outbox }]);
+    return this.#decision(coordinatorReply(to, true), [{ records, outbox }]);
   }
 
   #leave(
-    client: StoredClient,
-    farewell: Omit<Request<'leave'>, keyof OfConnection>,
-    now: Now,
+    client: StoredMqttClient,
+    farewell: Omit<Request<'leave'>, keyof MqttConnectionRef>,
+    now: CoordinatorTime,
   ): Change {
     const {
       reason,
@@ -393,7 +425,7 @@ export class SessionShard
   }
 
   /** Stores an offline MQTT client. Also publishes its will if that is due, and ends its session if it has expired. */
-  #storeOffline(client: StoredClient, now: Now, sendsWill = true): Change {
+  #storeOffline(client: StoredMqttClient, now: CoordinatorTime, sendsWill = true): Change {
     const { clientId } = client;
     const hasEnded = isExpired(client, now);
     const isDue = hasEnded || this.#isWillDue(client, now);
@@ -407,14 +439,15 @@ export class SessionShard
     };
   }
 
-  *#losses(clients: readonly StoredClient[], now: Now): Generator<Change> {
+  *#losses(clients: readonly StoredMqttClient[], now: CoordinatorTime): Generator<Change> {
     for (const client of clients) yield this.#leave(client, BROKER_LOST, now);
   }
 
-  *#dueChanges(now: Now): Generator<Change> {
+  *#dueChanges(now: CoordinatorTime): Generator<Change> {
     yield* this.#losses(this.#hosts.clientsOfLostBrokers(now.monotonicMs), now);
     const nextDue = (): string | undefined =>
-      this.#offline.takeExpired(now.wallMs) ?? this.#lasting.takeExpired(expiryMsOf(now));
+      this.#offline.takeExpired(now.wallMs) ??
+      this.#lasting.takeExpired(expiryReferenceTimeMs(now));
     for (let id; (id = nextDue()) !== undefined;) {
       const client = this.#clients.rows.get(id);
       if (client !== undefined) yield this.#storeOffline(client, now);
@@ -448,11 +481,11 @@ export class SessionShard
     if (isLasting(client)) this.#lasting.set(id, after(client, client.expirySeconds));
   }
 
-  #isWillDue(client: StoredClient, { wallMs }: Now): boolean {
+  #isWillDue(client: StoredMqttClient, { wallMs }: CoordinatorTime): boolean {
     return after(client, this.#wills.rows.get(client.clientId)?.delaySeconds ?? Infinity) <= wallMs;
   }
 
-  #will(client: StoredClient): OutboxEntry[] {
+  #will(client: StoredMqttClient): MqttOutboxEntry[] {
     if (this.#owners.isDeleted(client)) return [];
     const will = this.#wills.rows.get(client.clientId);
     const partition = will && this.#placeWill(will, client);
@@ -463,14 +496,14 @@ export class SessionShard
     return [...this.#subscriptions.write(id, undefined), ...this.#progress.write(id, undefined)];
   }
 
-  #heldBy({ clientId, connection }: OfConnection): StoredClient | undefined {
+  #heldBy({ clientId, connection }: MqttConnectionRef): StoredMqttClient | undefined {
     const client = this.#clients.rows.get(clientId);
     return client?.state === 'connected' && isSameConnection(client.connection, connection)
       ? client
       : undefined;
   }
 
-  #stateOf({ clientId }: StoredClient): SessionState {
+  #stateOf({ clientId }: StoredMqttClient): MqttSessionState {
     return {
       subscriptions: this.#subscriptions.rows.get(clientId)?.subscriptions ?? [],
       progress: this.#progress.rows.get(clientId)?.progress,
@@ -499,7 +532,7 @@ function some(changes: Iterable<Change>): Change[] {
   return taken;
 }
 
-function pageOf(all: readonly StoredClient[], query: MqttClientQuery): MqttClientList {
+function pageOf(all: readonly StoredMqttClient[], query: MqttClientQuery): MqttClientList {
   const found = all.filter(
     ({ clientId, user }) => clientId.includes(query.search) || user.includes(query.search),
   );
@@ -513,24 +546,31 @@ function pageOf(all: readonly StoredClient[], query: MqttClientQuery): MqttClien
   };
 }
 
-const offline = (client: StoredClient, reason: string, { wallMs }: Now): StoredClient => ({
+const offline = (
+  client: StoredMqttClient,
+  reason: string,
+  { wallMs }: CoordinatorTime,
+): StoredMqttClient => ({
   ...client,
   state: 'offline',
   lastLeft: { atMs: wallMs, reason },
 });
 
 /** Returns the wall-clock time that is `seconds` after the client's last disconnect. */
-const after = ({ lastLeft }: StoredClient, seconds: number): number =>
+const after = ({ lastLeft }: StoredMqttClient, seconds: number): number =>
   (lastLeft?.atMs ?? 0) + 1000 * seconds;
 
 /**
  * Whether the session is kept like a group's offsets, also while deletion by age is paused. One that
  * lasts less than a day is a timeout, on which its client and its will rely.
  */
-const isLasting = ({ expirySeconds }: StoredClient): boolean => expirySeconds >= 24 * 3600;
+const isLasting = ({ expirySeconds }: StoredMqttClient): boolean => expirySeconds >= 24 * 3600;
 
-const isExpired = (client: StoredClient, now: Now): boolean =>
-  after(client, client.expirySeconds) <= (isLasting(client) ? expiryMsOf(now) : now.wallMs);
+const isExpired = (client: StoredMqttClient, now: CoordinatorTime): boolean =>
+  after(client, client.expirySeconds) <=
+  (isLasting(client) ? expiryReferenceTimeMs(now) : now.wallMs);
 
-export const isSameConnection = (one: ConnectionId, other: ConnectionId | undefined): boolean =>
-  one.host === other?.host && one.serial === other.serial;
+export const isSameConnection = (
+  one: MqttConnectionId,
+  other: MqttConnectionId | undefined,
+): boolean => one.host === other?.host && one.serial === other.serial;

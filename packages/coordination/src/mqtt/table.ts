@@ -13,21 +13,24 @@ const ROW_BYTES = 300;
 const ARRAY_BYTES = 300;
 
 /** A row of an MQTT coordinator's state. The field `bytes` is stored raw, and all other fields as JSON. */
-export type Row = object & { readonly bytes?: Uint8Array };
+export type MqttStateRow = object & { readonly bytes?: Uint8Array };
 
 /** An MQTT message in the form in which coordinators store it. `name` is its MQTT topic name. */
-export interface PackedRecord {
+export interface PackedMqttMessage {
   readonly name: string;
   readonly headers: readonly (readonly [key: string, base64: string])[];
   readonly bytes?: Uint8Array;
 }
 
-export function packRow({ bytes = new Uint8Array(), ...fields }: Row): Uint8Array {
+export function packMqttStateRow({
+  bytes = new Uint8Array(),
+  ...fields
+}: MqttStateRow): Uint8Array {
   return concatBytes([utf8Encode(`${JSON.stringify(fields)}\n`), bytes]);
 }
 
 /** Decodes a row of MQTT state. The payload is copied, so that it does not keep a whole log batch in memory. */
-export function unpackRow(packed: Uint8Array): Row {
+export function unpackMqttStateRow(packed: Uint8Array): MqttStateRow {
   const end = packed.indexOf(LINE_FEED) + 1;
   const fields = JSON.parse(utf8Decode(packed.subarray(0, end))) as object;
   return end < packed.length ? { ...fields, bytes: new Uint8Array(packed.subarray(end)) } : fields;
@@ -35,7 +38,7 @@ export function unpackRow(packed: Uint8Array): Row {
 
 type OnReplay<Value> = (id: string, row: Value | undefined, before: Value | undefined) => void;
 
-export class Table<Value extends Row> {
+export class MqttStateTable<Value extends MqttStateRow> {
   readonly rows: Map<string, Value> = new Map();
   readonly #sizes = new Map<string, number>();
   readonly #prefix: string;
@@ -60,7 +63,12 @@ export class Table<Value extends Row> {
   /** Returns the log records that set or delete a row. The table changes only when they are passed to `replay`. */
   write(id: string, row: Value | undefined): CoordinatorRecord[] {
     if (row === undefined && !this.rows.has(id)) return [];
-    return [{ key: utf8Encode(this.#prefix + id), value: row === undefined ? null : packRow(row) }];
+    return [
+      {
+        key: utf8Encode(this.#prefix + id),
+        value: row === undefined ? null : packMqttStateRow(row),
+      },
+    ];
   }
 
   replay(key: string, value: Uint8Array | null): void {
@@ -74,7 +82,7 @@ export class Table<Value extends Row> {
       this.#sizes.delete(id);
     } else {
       // The cast is safe, because only `write` makes these records.
-      this.rows.set(id, unpackRow(value) as Value);
+      this.rows.set(id, unpackMqttStateRow(value) as Value);
       this.#sizes.set(id, ROW_BYTES + value.length);
       this.#bytes += ROW_BYTES + value.length;
     }

@@ -2,18 +2,19 @@
  * Holds the coordinator requests that cannot be answered yet. They time out, because the
  * coordinator is not told when a caller on another broker gives up.
  */
-import type { CallId, Now, Reply } from '../shard.ts';
+import type { CallId, CoordinatorTime, CoordinatorReply } from '../shard.ts';
 
 const WAIT_MS = 5_000;
 
-export const reply = <Response>(to: CallId, response: Response): Reply<Response>[] => [
-  { to, outcome: { response } },
-];
+export const coordinatorReply = <Response>(
+  to: CallId,
+  response: Response,
+): CoordinatorReply<Response>[] => [{ to, outcome: { response } }];
 
-export class Waiters<Request> {
+export class WaitingMqttCalls<Request> {
   readonly #calls = new Map<CallId, { readonly request: Request; readonly untilMs: number }>();
 
-  add(to: CallId, request: Request, { monotonicMs }: Now): void {
+  add(to: CallId, request: Request, { monotonicMs }: CoordinatorTime): void {
     this.#calls.set(to, { request, untilMs: monotonicMs + WAIT_MS });
   }
 
@@ -21,15 +22,17 @@ export class Waiters<Request> {
     this.#calls.delete(call);
   }
 
-  answer<Response>(responseTo: (request: Request) => Response | undefined): Reply<Response>[] {
+  answer<Response>(
+    responseTo: (request: Request) => Response | undefined,
+  ): CoordinatorReply<Response>[] {
     return [...this.#calls].flatMap(([to, { request }]) => {
       const response = responseTo(request);
-      return response !== undefined && this.#calls.delete(to) ? reply(to, response) : [];
+      return response !== undefined && this.#calls.delete(to) ? coordinatorReply(to, response) : [];
     });
   }
 
-  expire({ monotonicMs }: Now, message: string): Reply<never>[] {
-    const replies: Reply<never>[] = [];
+  expire({ monotonicMs }: CoordinatorTime, message: string): CoordinatorReply<never>[] {
+    const replies: CoordinatorReply<never>[] = [];
     for (const [to, { untilMs }] of this.#calls) {
       if (untilMs > monotonicMs) break;
       this.#calls.delete(to);

@@ -1,24 +1,28 @@
 /** Finds MQTT clients by their will message, to recognize a device that reconnects under a new client id. */
-import type { OutboxEntry } from './session-calls.ts';
-import { unpackRow } from './table.ts';
-import type { PackedRecord } from './table.ts';
+import type { MqttOutboxEntry } from './session-calls.ts';
+import { unpackMqttStateRow } from './table.ts';
+import type { PackedMqttMessage } from './table.ts';
 
 /** If more MQTT clients than this have the same will message, it is too common to identify a device by. */
 const HOLDERS_MAX = 8;
 const FNV_PRIME = 0x01000193;
 
 /** Returns a key for comparing MQTT wills: the topic name, plus a hash of the payload unless the will is retained. */
-export function willKey(will: OutboxEntry): string {
+export function willKey(will: MqttOutboxEntry): string {
   // The cast is safe, because the bytes of an outbox entry are always a packed record.
-  const { name, headers, bytes = new Uint8Array() } = unpackRow(will.bytes) as PackedRecord;
+  const {
+    name,
+    headers,
+    bytes = new Uint8Array(),
+  } = unpackMqttStateRow(will.bytes) as PackedMqttMessage;
   if (headers.some(([key]) => key === 'mqtt-retain')) return name;
   return `${name}#${bytes.reduce((hash, byte) => Math.imul(hash ^ byte, FNV_PRIME), 1)}`;
 }
 
 export class WillIndex {
-  readonly #wills = new Map<string, Set<OutboxEntry>>();
+  readonly #wills = new Map<string, Set<MqttOutboxEntry>>();
 
-  changed(added: OutboxEntry | undefined, removed: OutboxEntry | undefined): void {
+  changed(added: MqttOutboxEntry | undefined, removed: MqttOutboxEntry | undefined): void {
     for (const entry of [removed, added]) {
       if (entry === undefined || !('name' in entry)) continue;
       const key = willKey(entry);

@@ -50,7 +50,7 @@ export interface ScheduleCalls {
 }
 
 /** Whether a user may see, change and remove a schedule. One that was declared without a login is anyone's. */
-export const mayManage = (
+export const mayManageSchedule = (
   { owner, mayDeleteTopic }: ScheduleCaller,
   { user, epoch }: Owner,
 ): boolean =>

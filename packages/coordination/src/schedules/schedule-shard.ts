@@ -8,24 +8,24 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { isFutureDate } from '@relevo/base/future-dates';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
-import type { StateSizes } from '@relevo/base/state-budgets';
-import { MISSED_AFTER_MS, WAITS_FOR_CLOCK_PROBLEM } from '@relevo/domain/schedules';
-import { ofType, localMirrorOf } from '../carried/entries.ts';
-import type { StateImporter, StateImport } from '../carried/entries.ts';
-import { Table } from '../mqtt/table.ts';
-import { EMPTY_DECISION } from '../shard.ts';
+import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
+import { TICK_MISSED_AFTER_MS, SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
+import { mirroredEntriesOfType, localMirrorOf } from '../carried/entries.ts';
+import type { MirroredStateImporter, MirroredStateImport } from '../carried/entries.ts';
+import { MqttStateTable } from '../mqtt/table.ts';
+import { EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
-  Decision,
-  CreatedState,
-  Now,
+  CoordinatorDecision,
+  CreatedCoordinatorState,
+  CoordinatorTime,
   RequestOf,
   ResponseOf,
-  Shard,
-  Steps,
+  CoordinatorStateShard,
+  CoordinatorRecordSteps,
 } from '../shard.ts';
-import { mayManage } from './schedule-calls.ts';
+import { mayManageSchedule } from './schedule-calls.ts';
 import type {
   ListedSchedule,
   ScheduleCaller,
@@ -34,14 +34,18 @@ import type {
 } from './schedule-calls.ts';
 import {
   withPendingTick,
-  applyDeclaration,
+  applyScheduleDeclaration,
   nextUnwrittenTickMs,
-  isSameDeclaration,
-  keyOf,
-  countMissedTicks,
+  isSameScheduleDeclaration,
+  scheduleKeyOf,
+  countMissedScheduleTicks,
   nextTickToWriteMs,
 } from './stored-schedule.ts';
-import type { ScheduleDeclaration, NextTime, StoredSchedule } from './stored-schedule.ts';
+import type {
+  ScheduleDeclaration,
+  NextTickTimeFunction,
+  StoredSchedule,
+} from './stored-schedule.ts';
 
 const SCHEDULES_MAX = 10_000;
 const PER_TOPIC_MAX = 1_000;
@@ -56,7 +60,7 @@ const REMOVED =
   'these schedules are removed here, because the state copied from the source lacks them';
 
 export interface ScheduleShardDeps {
-  readonly nextTime: NextTime;
+  readonly nextTime: NextTickTimeFunction;
   /** Whether this broker knows the topic, live or restorable. */
   readonly isStored: (topicId: string) => boolean;
   /** Throws an ApiError if the topic is frozen or mirrored, so that its schedules belong to another site. */
@@ -69,14 +73,16 @@ export interface ScheduleShardDeps {
 
 type Call = RequestOf<ScheduleCalls>;
 type Response = ResponseOf<ScheduleCalls>;
-type ScheduleDecision = Decision<Response, ScheduleNotice>;
+type ScheduleDecision = CoordinatorDecision<Response, ScheduleNotice>;
 type Result = readonly [
   response?: Response,
   records?: CoordinatorRecord[],
   notices?: ScheduleNotice[],
 ];
 
-export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, StateImporter {
+export class ScheduleShard
+  implements CoordinatorStateShard<Call, Response, ScheduleNotice>, MirroredStateImporter
+{
   readonly #deps: ScheduleShardDeps;
   /** For each schedule with a tick to write: the monotonic time of its next notice. */
   readonly #noticeMs = new Map<string, number>();
@@ -84,7 +90,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
   readonly #errors = new Map<string, string>();
   /** The number of schedules of each topic that has any, by its id. */
   readonly #counts = new Map<string, number>();
-  readonly #table = new Table<StoredSchedule>('schedule', (key, row, before) => {
+  readonly #table = new MqttStateTable<StoredSchedule>('schedule', (key, row, before) => {
     if (before !== undefined) this.#count(before.topicId, -1);
     if (row === undefined) this.#reset(key);
     else this.#count(row.topicId, 1);
@@ -95,24 +101,24 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
     this.#deps = deps;
   }
 
-  handle(call: Call, to: CallId, now: Now): ScheduleDecision {
+  handle(call: Call, to: CallId, now: CoordinatorTime): ScheduleDecision {
     try {
       const [response, records = [], notices = []] = this.#decide(call, now);
       return { records, replies: [{ to, outcome: { response } }], notices };
     } catch (refusal) {
       if (!(refusal instanceof ApiError)) throw refusal;
-      return { ...EMPTY_DECISION, replies: [{ to, outcome: { refusal } }] };
+      return { ...EMPTY_COORDINATOR_DECISION, replies: [{ to, outcome: { refusal } }] };
     }
   }
 
-  #decide({ kind, request }: Call, now: Now): Result {
+  #decide({ kind, request }: Call, now: CoordinatorTime): Result {
     if (kind === 'list') return [this.list()];
     if (kind === 'declare') return this.#declare(request, now);
-    const [table, key] = [this.#table, keyOf(request)];
+    const [table, key] = [this.#table, scheduleKeyOf(request)];
     const row = table.rows.get(key);
     switch (kind) {
       case 'remove':
-        if (row === undefined || !mayManage(request, row.owner)) return [false];
+        if (row === undefined || !mayManageSchedule(request, row.owner)) return [false];
         this.#deps.checkChangeable(row.topicId);
         return [true, table.write(key, undefined)];
       case 'drop':
@@ -139,23 +145,23 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
     }
   }
 
-  #declare(request: ScheduleDeclaration & ScheduleCaller, now: Now): Result {
+  #declare(request: ScheduleDeclaration & ScheduleCaller, now: CoordinatorTime): Result {
     const { checkChangeable, ownerProblem, nextTime } = this.#deps;
     const { topicId, name, timing, catchUp, record, owner } = request;
     const wanted = { topicId, name, timing, catchUp, record, owner };
-    const key = keyOf(wanted);
+    const key = scheduleKeyOf(wanted);
     const before = this.#table.rows.get(key);
     checkChangeable(topicId);
     if (before === undefined) this.#checkRoom(topicId);
-    else if (isSameDeclaration(before, wanted)) {
+    else if (isSameScheduleDeclaration(before, wanted)) {
       // A repeat changes only the owner, and only if the schedule has none who may write.
       const isFirstLogin = before.owner.user === ANONYMOUS_NAME && owner.user !== ANONYMOUS_NAME;
       if (!isFirstLogin && ownerProblem(before) === undefined) return [nextUnwrittenTickMs(before)];
-    } else if (!mayManage(request, before.owner)) {
+    } else if (!mayManageSchedule(request, before.owner)) {
       const message = `schedule "${name}" belongs to another user: choose another name, or ask for the right "delete" on its topic`;
       throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
     }
-    const row = applyDeclaration(before, wanted, now.wallMs, nextTime);
+    const row = applyScheduleDeclaration(before, wanted, now.wallMs, nextTime);
     if (row.earlier.length > EARLIER_TIMINGS_MAX) {
       const message = `schedule "${name}" still owes ticks of ${EARLIER_TIMINGS_MAX} earlier timings: let it catch up, or remove it first`;
       throw new ApiError('POLICY_VIOLATION', message);
@@ -182,18 +188,18 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
     else this.#counts.set(topicId, count);
   }
 
-  #due(row: StoredSchedule, { wallMs, monotonicMs }: Now): Result {
+  #due(row: StoredSchedule, { wallMs, monotonicMs }: CoordinatorTime): Result {
     if (row.pending !== undefined) return [{ schedule: row, plannedMs: nextUnwrittenTickMs(row) }];
     const nextMs = nextTickToWriteMs(row, wallMs, this.#deps.nextTime);
     if (nextMs <= wallMs) return [{ schedule: row, plannedMs: nextMs }];
-    this.#noticeMs.delete(keyOf(row));
+    this.#noticeMs.delete(scheduleKeyOf(row));
     this.#sweepMs = Math.min(this.#sweepMs, monotonicMs + nextMs - wallMs);
-    const reachedMs = Math.max(row.reachedMs, Math.floor(wallMs) - MISSED_AFTER_MS - 1);
+    const reachedMs = Math.max(row.reachedMs, Math.floor(wallMs) - TICK_MISSED_AFTER_MS - 1);
     return nextMs === row.nextMs
       ? []
       : [
           undefined,
-          this.#table.write(keyOf(row), { ...row, nextMs, reachedMs }),
+          this.#table.write(scheduleKeyOf(row), { ...row, nextMs, reachedMs }),
           this.#missed(row, nextMs),
         ];
   }
@@ -202,7 +208,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
   #missed(row: StoredSchedule, nextMs: number): ScheduleNotice[] {
     if (nextMs <= row.nextMs) return [];
     const { topicId, name } = row;
-    return [{ topicId, name, missed: countMissedTicks(row, nextMs, this.#deps.nextTime) }];
+    return [{ topicId, name, missed: countMissedScheduleTicks(row, nextMs, this.#deps.nextTime) }];
   }
 
   list(): ListedSchedule[] {
@@ -213,7 +219,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
     });
   }
 
-  tick({ wallMs, monotonicMs }: Now): ScheduleDecision {
+  tick({ wallMs, monotonicMs }: CoordinatorTime): ScheduleDecision {
     const notices: ScheduleNotice[] = [];
     let waitMs = SWEEP_MS;
     for (const [key, row] of this.#table.rows) {
@@ -224,8 +230,8 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
         waitMs = Math.min(waitMs, nextUnwrittenTickMs(row) - wallMs);
         // No tick is due, so a tick that has failed was written after all, or dropped as missed.
         if (!isFutureDate(row.reachedMs, wallMs)) this.#errors.delete(key);
-        else if (this.#errors.get(key) !== WAITS_FOR_CLOCK_PROBLEM) {
-          this.#errors.set(key, WAITS_FOR_CLOCK_PROBLEM);
+        else if (this.#errors.get(key) !== SCHEDULE_AHEAD_OF_CLOCK_PROBLEM) {
+          this.#errors.set(key, SCHEDULE_AHEAD_OF_CLOCK_PROBLEM);
           notices.push({ topicId, name, waitsUntilMs: nextUnwrittenTickMs(row) });
         }
       } else if (monotonicMs >= (this.#noticeMs.get(key) ?? 0)) {
@@ -234,19 +240,19 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
       }
     }
     this.#sweepMs = monotonicMs + waitMs;
-    return { ...EMPTY_DECISION, notices };
+    return { ...EMPTY_COORDINATOR_DECISION, notices };
   }
 
   /** Gives mirrored topics that are about to become writable the schedules that they have at the source. */
-  *importState(adoption: StateImport): Steps {
+  *importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
     const { phase, topics, entries, note } = adoption;
     if (phase !== 'promoting' && phase !== 'rewinding') return;
     const stale = new Map([...this.#table.rows].filter(([, row]) => topics.has(row.topicId)));
-    for (const { type: _, ...source } of ofType(entries, 'schedule')) {
+    for (const { type: _, ...source } of mirroredEntriesOfType(entries, 'schedule')) {
       const topic = localMirrorOf(adoption, source.topicId);
       if (topic === undefined) continue;
       const { topicId } = topic;
-      const key = keyOf({ ...source, topicId });
+      const key = scheduleKeyOf({ ...source, topicId });
       // Only the owner's name is trusted. Its roles, address and admin flag are the source's claims.
       const named = { user: source.owner.user, roles: [], isAdmin: false, host: '', epoch: 0 };
       const known = stale.get(key)?.owner;
@@ -283,13 +289,13 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
     return true;
   }
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     return { schedules: this.#table.heapBytes };
   }
 
-  createdState({ kind, request }: Call): CreatedState | undefined {
+  createdState({ kind, request }: Call): CreatedCoordinatorState | undefined {
     if (kind !== 'declare') return undefined;
-    const before = this.#table.rows.get(keyOf(request));
+    const before = this.#table.rows.get(scheduleKeyOf(request));
     const grows = request.record.length > (before?.record.length ?? 0);
     return grows ? { kinds: ['schedules'], code: 'THROTTLED' } : undefined;
   }
@@ -299,11 +305,11 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Sta
   }
 
   loaded(): ScheduleDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   topicsChanged(): ScheduleDecision {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   /** Does nothing, because this coordinator answers every call at once. */

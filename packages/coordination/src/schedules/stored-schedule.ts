@@ -1,14 +1,14 @@
 /** A schedule as its coordinator stores it, and the rules for which tick comes next. */
 import { utf8Decode } from '@relevo/base/bytes';
 import type { Actor } from '@relevo/base/rights';
-import { MISSED_AFTER_MS, timingText } from '@relevo/domain/schedules';
-import type { CatchUp, Timing } from '@relevo/domain/schedules';
+import { TICK_MISSED_AFTER_MS, scheduleTimingText } from '@relevo/domain/schedules';
+import type { ScheduleCatchUpPolicy, Timing } from '@relevo/domain/schedules';
 
 /** The missed ticks of a cron expression are counted one by one, so only up to this many. */
 const COUNTED_TICKS_MAX = 100;
 
 /** Returns the first time after `afterMs` at which `timing` ticks. */
-export type NextTime = (timing: Timing, afterMs: number) => number;
+export type NextTickTimeFunction = (timing: Timing, afterMs: number) => number;
 
 export interface ScheduleId {
   readonly topicId: string;
@@ -22,7 +22,7 @@ export interface Owner extends Actor {
 
 export interface ScheduleDeclaration extends ScheduleId {
   readonly timing: Timing;
-  readonly catchUp: CatchUp;
+  readonly catchUp: ScheduleCatchUpPolicy;
   /** The key, value and headers for each tick, encoded as one string. */
   readonly record: string;
   readonly owner: Owner;
@@ -51,7 +51,7 @@ export interface StoredSchedule extends ScheduleDeclaration {
   readonly pending?: PendingTick | undefined;
 }
 
-export const keyOf = ({ topicId, name }: ScheduleId): string => `${topicId}/${name}`;
+export const scheduleKeyOf = ({ topicId, name }: ScheduleId): string => `${topicId}/${name}`;
 
 /** Returns the schedule that a record key of `__relevo_schedules` names. Undefined for a masked or unknown key. */
 export function scheduleIdInKey(key: Uint8Array): ScheduleId | undefined {
@@ -63,21 +63,26 @@ export function scheduleIdInKey(key: Uint8Array): ScheduleId | undefined {
 export const nextUnwrittenTickMs = ({ pending, nextMs }: StoredSchedule): number =>
   pending?.plannedMs ?? nextMs;
 
-export const isSameDeclaration = (a: ScheduleDeclaration, b: ScheduleDeclaration): boolean =>
-  timingText(a.timing) === timingText(b.timing) && a.catchUp === b.catchUp && a.record === b.record;
+export const isSameScheduleDeclaration = (
+  a: ScheduleDeclaration,
+  b: ScheduleDeclaration,
+): boolean =>
+  scheduleTimingText(a.timing) === scheduleTimingText(b.timing) &&
+  a.catchUp === b.catchUp &&
+  a.record === b.record;
 
 /** Creates or changes a schedule. Ticks up to now follow the old timing, and later ones the new. */
-export function applyDeclaration(
+export function applyScheduleDeclaration(
   before: StoredSchedule | undefined,
   wanted: ScheduleDeclaration,
   nowMs: number,
-  nextTime: NextTime,
+  nextTime: NextTickTimeFunction,
 ): StoredSchedule {
   if (before === undefined)
     return { ...wanted, nextMs: nextTime(wanted.timing, nowMs), reachedMs: nowMs, earlier: [] };
   const { timing, record, earlier, pending, nextMs } = before;
   const changed = { ...before, ...wanted, pending: pending && { record, ...pending } };
-  if (timingText(timing) === timingText(wanted.timing)) return changed;
+  if (scheduleTimingText(timing) === scheduleTimingText(wanted.timing)) return changed;
   // An earlier coordinator's clock may have been ahead of this one, and its ticks must not repeat.
   const untilMs = Math.max(nowMs, before.reachedMs);
   if (nextMs <= untilMs)
@@ -89,7 +94,7 @@ export function applyDeclaration(
 export function withPendingTick(
   schedule: StoredSchedule,
   pending: PendingTick,
-  nextTime: NextTime,
+  nextTime: NextTickTimeFunction,
 ): StoredSchedule {
   if (schedule.pending !== undefined) return { ...schedule, pending };
   const reachedMs = Math.max(schedule.reachedMs, pending.plannedMs);
@@ -102,9 +107,9 @@ export function withPendingTick(
 export function nextTickToWriteMs(
   schedule: StoredSchedule,
   nowMs: number,
-  nextTime: NextTime,
+  nextTime: NextTickTimeFunction,
 ): number {
-  const missedUpToMs = Math.floor(nowMs) - MISSED_AFTER_MS - 1;
+  const missedUpToMs = Math.floor(nowMs) - TICK_MISSED_AFTER_MS - 1;
   if (schedule.catchUp === 'all' || schedule.nextMs > missedUpToMs) return schedule.nextMs;
   if (schedule.catchUp === 'none') return tickAfter(schedule, missedUpToMs, nextTime);
   // Find the latest missed tick by bisection, because millions may have been missed.
@@ -128,10 +133,10 @@ export interface MissedTicks {
 }
 
 /** Counts the ticks that are dropped if the schedule goes on with the one at `nextMs`. */
-export function countMissedTicks(
+export function countMissedScheduleTicks(
   schedule: StoredSchedule,
   nextMs: number,
-  nextTime: NextTime,
+  nextTime: NextTickTimeFunction,
 ): MissedTicks {
   const { nextMs: firstMs, timing, earlier } = schedule;
   if (timing.everyMs !== undefined && earlier.length === 0)
@@ -142,7 +147,11 @@ export function countMissedTicks(
   return { firstMs, count, isExact: tickMs >= nextMs };
 }
 
-function tickAfter(schedule: StoredSchedule, afterMs: number, nextTime: NextTime): number {
+function tickAfter(
+  schedule: StoredSchedule,
+  afterMs: number,
+  nextTime: NextTickTimeFunction,
+): number {
   let fromMs = afterMs;
   for (const { timing, untilMs } of schedule.earlier) {
     const tickMs = nextTime(timing, fromMs);

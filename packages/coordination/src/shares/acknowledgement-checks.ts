@@ -1,6 +1,6 @@
 /** Validates acknowledgements. All those of a request are checked before any is applied. */
 import {
-  DELAY_MAX_MS,
+  JOB_DELAY_MAX_MS,
   JOB_CANCELLED_MESSAGE,
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/domain/queue-headers';
@@ -8,7 +8,9 @@ import type { Acknowledgement, JobClaim } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /** Returns why the acknowledgements are malformed, whatever the state of their jobs, or undefined. */
-export function whyInvalid(acknowledgements: readonly Acknowledgement[]): string | undefined {
+export function whyAcknowledgementsInvalid(
+  acknowledgements: readonly Acknowledgement[],
+): string | undefined {
   let before = -1;
   for (const each of acknowledgements) {
     const { firstOffset, lastOffset } = each;
@@ -18,8 +20,8 @@ export function whyInvalid(acknowledgements: readonly Acknowledgement[]): string
     }
     before = lastOffset;
     const delayMs = each.type === 'release' || each.type === 'postpone' ? (each.delayMs ?? 0) : 0;
-    if (!(delayMs >= 0 && delayMs <= DELAY_MAX_MS)) {
-      return `offset ${firstOffset} cannot be delayed by ${delayMs} ms: use 0 to ${DELAY_MAX_MS} ms (30 days)`;
+    if (!(delayMs >= 0 && delayMs <= JOB_DELAY_MAX_MS)) {
+      return `offset ${firstOffset} cannot be delayed by ${delayMs} ms: use 0 to ${JOB_DELAY_MAX_MS} ms (30 days)`;
     }
     const data = dataOf(each);
     if (data === undefined) continue;
@@ -39,7 +41,7 @@ function dataOf(acknowledgement: Acknowledgement): Uint8Array | undefined {
 }
 
 /** Returns an error text unless the member has acquired all the records that it acknowledges. */
-export function whyNotHeld(
+export function whyJobsNotHeldByMember(
   jobs: UnfinishedJobs,
   member: string,
   acknowledgements: readonly Acknowledgement[],
@@ -57,7 +59,7 @@ export function whyNotHeld(
 }
 
 /** Returns why `member` may not keep a job that it got from an earlier leader, or undefined (invariant S7). */
-export function whyNotClaimable(
+export function whyJobNotClaimable(
   jobs: UnfinishedJobs,
   member: string,
   { offset, leaderEpoch, attempt }: JobClaim,

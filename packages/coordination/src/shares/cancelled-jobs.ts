@@ -5,14 +5,14 @@
  * key does not start beside it.
  */
 import { ApiError } from '@relevo/base/errors';
-import { firstIndexWhere, only } from './offset-ranges.ts';
+import { firstIndexWhere, singleOffsetRange } from './offset-ranges.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
 /** The most cancelled jobs of one share partition that the queue has not reached yet. */
 const CANCELLED_MAX = 10_000;
 
 /** Cancels the job at `offset`. Returns false if it was already finished or cancelled. Throws an ApiError at the limit. */
-export function markCancelled(jobs: UnfinishedJobs, offset: number): boolean {
+export function markJobCancelled(jobs: UnfinishedJobs, offset: number): boolean {
   const { cancelled } = jobs;
   const { state, deliveryCount } = jobs.statusOf(offset, Infinity);
   if (state === 'done' || state === 'failed' || jobs.isCancelled(offset)) return false;
@@ -20,7 +20,7 @@ export function markCancelled(jobs: UnfinishedJobs, offset: number): boolean {
     const message = `the partition already has ${CANCELLED_MAX} cancelled jobs that the queue has not reached: let the workers catch up, or skip the backlog with a reset`;
     throw new ApiError('POLICY_VIOLATION', message);
   }
-  jobs.window.isolate(only(offset));
+  jobs.window.isolate(singleOffsetRange(offset));
   cancelled.splice(
     firstIndexWhere(cancelled, (each) => each > offset),
     0,
@@ -32,22 +32,22 @@ export function markCancelled(jobs: UnfinishedJobs, offset: number): boolean {
 }
 
 /** Finishes the cancelled jobs that the queue has read and that no worker runs. Returns how many. */
-export function dropCancelled(jobs: UnfinishedJobs): number {
+export function dropCancelledJobs(jobs: UnfinishedJobs): number {
   const { cancelled, window, delayed } = jobs;
   const before = cancelled.length;
   for (const offset of jobs.cancelledInReach()) {
-    const [range] = window.isolate(only(offset));
+    const [range] = window.isolate(singleOffsetRange(offset));
     if (range?.state === 'acquired' && range.grant === 0) continue;
     if (range === undefined) delayed.removeSome(offset, offset + 1);
     else window.remove(range);
-    endCancellation(jobs, offset, 'cancelled');
+    endJobCancellation(jobs, offset, 'cancelled');
     jobs.changed();
   }
   return before - cancelled.length;
 }
 
 /** Takes an offset out of `jobs.cancelled`. With `done`, the cancellation has had no effect, and leaves no trace. */
-export function endCancellation(
+export function endJobCancellation(
   jobs: UnfinishedJobs,
   offset: number,
   type: 'cancelled' | 'done',

@@ -4,7 +4,7 @@
  * So a new leader knows whom to wait for before it hands out any job (invariant S7).
  */
 import type { JobWindow } from './job-window.ts';
-import type { Claimant } from './share-calls.ts';
+import type { JobClaimant } from './share-calls.ts';
 
 /** The most characters of member ids in one list: about 2,000 workers. Further workers cannot claim their jobs. */
 const MEMBER_IDS_LENGTH_MAX = 64 * 1024;
@@ -12,11 +12,12 @@ const MEMBER_IDS_LENGTH_MAX = 64 * 1024;
 const IDLE_MS = 60_000;
 
 /** A worker holds its locks under one name for each stream: its member id, "/" and a number. Returns the member id. */
-export const memberIdOf = (holder: string): string => holder.slice(0, holder.lastIndexOf('/'));
+export const memberIdOfLockHolder = (holder: string): string =>
+  holder.slice(0, holder.lastIndexOf('/'));
 
-export class Claimants {
+export class JobClaimants {
   /** The list, if it has changed since the share coordinator last stored it. */
-  unstored: readonly Claimant[] | undefined;
+  unstored: readonly JobClaimant[] | undefined;
   /** The monotonic time at which this leader stops waiting for claims. Infinity: it does not wait. */
   waitEndMs: number = Infinity;
   readonly #members = new Map<string, { readonly sinceEpoch: number; usedMs: number }>();
@@ -35,7 +36,7 @@ export class Claimants {
   }
 
   /** Loads the stored list, and starts to wait for the claims of its workers. */
-  restore(stored: readonly Claimant[], waitEndMs: number): void {
+  restore(stored: readonly JobClaimant[], waitEndMs: number): void {
     for (const { memberId, sinceEpoch } of stored) {
       this.#members.set(memberId, { sinceEpoch, usedMs: waitEndMs });
       this.#awaited.add(memberId);
@@ -46,13 +47,13 @@ export class Claimants {
   /** Whether this leader waits for the worker to present the jobs that it got in `leaderEpoch`. */
   awaits(holder: string, leaderEpoch: number = Infinity): boolean {
     if (!this.areAwaited) return false;
-    const memberId = memberIdOf(holder);
+    const memberId = memberIdOfLockHolder(holder);
     const sinceEpoch = this.#members.get(memberId)?.sinceEpoch ?? Infinity;
     return this.#awaited.has(memberId) && leaderEpoch >= sinceEpoch;
   }
 
   reported(holder: string): void {
-    this.#awaited.delete(memberIdOf(holder));
+    this.#awaited.delete(memberIdOfLockHolder(holder));
     if (!this.areAwaited) this.waitEndMs = Infinity;
   }
 
@@ -66,7 +67,7 @@ export class Claimants {
 
   /** Notes that a worker gets jobs. They must not be sent while `unstored` is set. */
   add(holder: string, leaderEpoch: number, nowMs: number): void {
-    const memberId = memberIdOf(holder);
+    const memberId = memberIdOfLockHolder(holder);
     const known = this.#members.get(memberId);
     if (known !== undefined) known.usedMs = nowMs;
     else if ([...this.#members.keys(), memberId].join().length <= MEMBER_IDS_LENGTH_MAX) {
@@ -78,7 +79,10 @@ export class Claimants {
   /** Takes a worker off the list, unless it may still hold a job. */
   remove(memberId: string): void {
     if (!this.#members.has(memberId) || this.#awaited.has(memberId)) return;
-    if (this.#window.ranges.some(({ member }) => member && memberIdOf(member) === memberId)) return;
+    if (
+      this.#window.ranges.some(({ member }) => member && memberIdOfLockHolder(member) === memberId)
+    )
+      return;
     this.#members.delete(memberId);
     this.#changed();
   }

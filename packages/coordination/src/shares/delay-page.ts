@@ -5,7 +5,7 @@
  *     varlong  its offset, minus the previous job's (for the first job, minus the page's number)
  *     varlong  its due time, minus the previous job's
  *     varint   delivery count
- *     varint   hash of the key, `NO_KEY` or `UNKNOWN_KEY`; a postponed job's hash has `POSTPONED_BIT` added
+ *     varint   hash of the key, `NO_KEY_HASH` or `UNKNOWN_KEY_HASH`; a postponed job's hash has `POSTPONED_BIT` added
  *
  * The page's `delays` are stored beside it: a varlong for each job, with its `delayMs` or 0. They are
  * empty if no job has one.
@@ -28,16 +28,16 @@ export interface DelayedJob {
 const POSTPONED_BIT = 2 ** 30;
 
 /** Whether a job has been with a worker. In a key-ordered queue, later jobs with its key then wait for it. */
-export const wasStarted = (job: Pick<DelayedJob, 'deliveryCount' | 'isPostponed'>): boolean =>
+export const wasJobStarted = (job: Pick<DelayedJob, 'deliveryCount' | 'isPostponed'>): boolean =>
   job.deliveryCount > 0 || job.isPostponed === true;
 
-export const blocksKey = (job: DelayedJob): boolean => wasStarted(job) && job.key >= 0;
+export const jobBlocksItsKey = (job: DelayedJob): boolean => wasJobStarted(job) && job.key >= 0;
 
 const NO_DELAYS = new Uint8Array(0);
 const [writer, delaysWriter] = [new ByteWriter(), new ByteWriter()];
 
 /** Encodes a chunk of delayed jobs into a shared buffer. The result is valid only until the next call. */
-export function encodePage(page: number, jobs: readonly DelayedJob[]): Uint8Array {
+export function encodeDelayedJobsPage(page: number, jobs: readonly DelayedJob[]): Uint8Array {
   writer.reset();
   let beforeOffset = page;
   let beforeMs = 0;
@@ -53,14 +53,14 @@ export function encodePage(page: number, jobs: readonly DelayedJob[]): Uint8Arra
 }
 
 /** Encodes the `delays` of a page. The result is valid only until the next call. */
-export function encodeDelays(jobs: readonly DelayedJob[]): Uint8Array {
+export function encodeJobDelays(jobs: readonly DelayedJob[]): Uint8Array {
   if (jobs.every(({ delayMs }) => delayMs === undefined)) return NO_DELAYS;
   delaysWriter.reset();
   for (const { delayMs = 0 } of jobs) delaysWriter.varlong(delayMs);
   return delaysWriter.written();
 }
 
-export function decodePage(
+export function decodeDelayedJobsPage(
   page: number,
   bytes: Uint8Array,
   delays: Uint8Array = NO_DELAYS,

@@ -1,22 +1,27 @@
 /** The delayed jobs of one share partition, stored in encoded chunks (pages) that a heap orders by due time. */
 import { assert } from '@relevo/base/assert';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import type { Now } from '../shard.ts';
-import { blocksKey, decodePage, encodeDelays, encodePage } from './delay-page.ts';
+import type { CoordinatorTime } from '../shard.ts';
+import {
+  jobBlocksItsKey,
+  decodeDelayedJobsPage,
+  encodeJobDelays,
+  encodeDelayedJobsPage,
+} from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
-import { FutureBackoffs } from './future-backoffs.ts';
+import { FutureDatedJobBackoffs } from './future-backoffs.ts';
 import { firstIndexWhere } from './offset-ranges.ts';
-import { PageTable, storedPage } from './page-table.ts';
-import type { StoredPage } from './share-calls.ts';
+import { DelayedJobsPageTable, storedDelayedJobsPage } from './page-table.ts';
+import type { StoredDelayedJobsPage } from './share-calls.ts';
 
 /** The most delayed jobs in one stored chunk (page). A larger page is split. */
 const PAGE_JOBS_MAX = 64;
 const PAGE_JOBS_MIN = 16;
 
 export class DelayedJobs {
-  readonly #pages = new PageTable();
-  readonly #delays = new PageTable();
-  readonly #future = new FutureBackoffs();
+  readonly #pages = new DelayedJobsPageTable();
+  readonly #delays = new DelayedJobsPageTable();
+  readonly #future = new FutureDatedJobBackoffs();
   readonly #numbers: number[] = [];
   readonly #times = new DeadlineQueue<number>((page, other) => page < other);
   /** When the failed job of each key hash is retried. It is used to keep jobs in order per key. */
@@ -59,8 +64,8 @@ export class DelayedJobs {
     return job;
   }
 
-  load({ page, jobs: bytes, delays }: StoredPage): void {
-    const jobs = decodePage(page, bytes, delays ?? undefined);
+  load({ page, jobs: bytes, delays }: StoredDelayedJobsPage): void {
+    const jobs = decodeDelayedJobsPage(page, bytes, delays ?? undefined);
     for (const job of jobs) this.#added(job);
     this.#store(page, jobs, bytes);
     this.#changed.delete(page);
@@ -93,12 +98,12 @@ export class DelayedJobs {
   }
 
   /** When to call `endFutureBackoff`, in monotonic time. */
-  futureDeadlineMs(now: Now): number {
+  futureDeadlineMs(now: CoordinatorTime): number {
     return this.#future.nextDeadlineMs(now);
   }
 
   /** Makes one job due whose back-off is dated in the future, and has been counted out. Returns whether there was one. */
-  endFutureBackoff(now: Now): boolean {
+  endFutureBackoff(now: CoordinatorTime): boolean {
     this.#future.startCounting(() => this.between(0, Infinity), now);
     const offset = this.#future.takeExpired(now.monotonicMs);
     if (offset === undefined) return false;
@@ -137,15 +142,15 @@ export class DelayedJobs {
   }
 
   /** Returns the chunks (pages) of delayed jobs that have changed since the last call, and must be persisted. */
-  takeChanges(): StoredPage[] {
+  takeChanges(): StoredDelayedJobsPage[] {
     const pages = [...this.#changed];
     this.#changed.clear();
-    return pages.map((page) => storedPage(page, this.#pages, this.#delays));
+    return pages.map((page) => storedDelayedJobsPage(page, this.#pages, this.#delays));
   }
 
   #jobsOf(page: number): DelayedJob[] {
     return this.#pages.has(page)
-      ? decodePage(page, this.#pages.get(page), this.#delays.get(page))
+      ? decodeDelayedJobsPage(page, this.#pages.get(page), this.#delays.get(page))
       : [];
   }
 
@@ -181,8 +186,8 @@ export class DelayedJobs {
   #store(page: number, jobs: readonly DelayedJob[], bytes?: Uint8Array): void {
     this.#changed.add(page);
     if (!this.#pages.has(page)) this.#numbers.splice(this.#indexOf(page), 0, page);
-    this.#pages.set(page, bytes ?? encodePage(page, jobs));
-    this.#delays.set(page, encodeDelays(jobs));
+    this.#pages.set(page, bytes ?? encodeDelayedJobsPage(page, jobs));
+    this.#delays.set(page, encodeJobDelays(jobs));
     if (jobs.length > 0) this.#times.set(page, earliestMs(jobs));
     else {
       this.#numbers.splice(this.#indexOf(page), 1);
@@ -193,15 +198,15 @@ export class DelayedJobs {
   #added(job: DelayedJob): void {
     this.#count++;
     this.#future.added(job);
-    if (blocksKey(job)) this.#retries.set(job.key, job.dueMs);
-    if (blocksKey(job)) this.#retryOffsets.set(job.key, job.offset);
+    if (jobBlocksItsKey(job)) this.#retries.set(job.key, job.dueMs);
+    if (jobBlocksItsKey(job)) this.#retryOffsets.set(job.key, job.offset);
   }
 
   #removed(job: DelayedJob): void {
     this.#count--;
     this.#future.removed(job);
-    if (blocksKey(job)) this.#retries.delete(job.key);
-    if (blocksKey(job)) this.#retryOffsets.delete(job.key);
+    if (jobBlocksItsKey(job)) this.#retries.delete(job.key);
+    if (jobBlocksItsKey(job)) this.#retryOffsets.delete(job.key);
   }
 }
 

@@ -4,14 +4,14 @@
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { isFutureDate } from '@relevo/base/future-dates';
-import type { Now } from '../shard.ts';
-import { blocksKey } from './delay-page.ts';
+import type { CoordinatorTime } from '../shard.ts';
+import { jobBlocksItsKey } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
 
 /** The most back-offs that are counted at a time. Further ones are noticed when half of them are over. */
 const COUNTED_MAX = 100_000;
 
-export class FutureBackoffs {
+export class FutureDatedJobBackoffs {
   /** When each counted job is due on the monotonic clock, by offset. */
   readonly #deadlines = new DeadlineQueue<number>((offset, other) => offset < other);
   /** By key hash: the counted job that the key's later jobs wait for. */
@@ -26,16 +26,16 @@ export class FutureBackoffs {
 
   removed(job: DelayedJob): void {
     this.#deadlines.delete(job.offset);
-    if (blocksKey(job)) this.#blockers.delete(job.key);
+    if (jobBlocksItsKey(job)) this.#blockers.delete(job.key);
   }
 
   /** When to call `startCounting` and `takeExpired`, in monotonic time. */
-  nextDeadlineMs(now: Now): number {
+  nextDeadlineMs(now: CoordinatorTime): number {
     return this.#hasUnnoticed(now) ? now.monotonicMs : (this.#deadlines.nextMs() ?? Infinity);
   }
 
   /** Begins to count the back-offs that are dated in the future. `jobs` yields all delayed jobs. */
-  startCounting(jobs: () => Iterable<DelayedJob>, now: Now): void {
+  startCounting(jobs: () => Iterable<DelayedJob>, now: CoordinatorTime): void {
     if (!this.#hasUnnoticed(now)) return;
     for (const job of jobs()) {
       const { offset, delayMs = 0 } = job;
@@ -43,7 +43,7 @@ export class FutureBackoffs {
       if (!isFutureDate(startOf(job), now.wallMs) || this.#deadlines.get(offset) !== undefined)
         continue;
       this.#deadlines.set(offset, now.monotonicMs + delayMs);
-      if (blocksKey(job)) this.#blockers.set(job.key, job);
+      if (jobBlocksItsKey(job)) this.#blockers.set(job.key, job);
     }
     if (this.#deadlines.size < COUNTED_MAX) this.#latestStartMs = now.wallMs;
     if (this.#blockers.size > 0) for (const job of jobs()) this.#countIfBlocked(job);
@@ -54,7 +54,7 @@ export class FutureBackoffs {
     return this.#deadlines.takeExpired(monotonicMs);
   }
 
-  #hasUnnoticed({ wallMs }: Now): boolean {
+  #hasUnnoticed({ wallMs }: CoordinatorTime): boolean {
     return isFutureDate(this.#latestStartMs, wallMs) && this.#deadlines.size <= COUNTED_MAX / 2;
   }
 

@@ -4,26 +4,31 @@
  * the source has finished. If the topic is truncated, purely local queues forget the removed jobs.
  */
 import { ZERO_UUID, partitionName, uuidFromBytes } from '@relevo/base/ids';
-import { encodeRecordKey } from '@relevo/kafka-protocol/coordinator-record';
+import { encodeCoordinatorRecordKey } from '@relevo/kafka-protocol/coordinator-record';
 import {
   shareDelayPageRecord,
   shareJobNoteRecord,
   shareWriterRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
-import { MOVED_QUEUES, truncatesLogs, ofType, localMirrorOf } from '../carried/entries.ts';
-import type { ImportedTopic, StateImport, Entry } from '../carried/entries.ts';
-import { recordOf } from '../record-of.ts';
-import type { CoordinatorRecord, Steps } from '../shard.ts';
-import { decodePage, encodeDelays, encodePage } from './delay-page.ts';
-import type { JobNotes } from './job-notes.ts';
-import type { StoredWindow } from './share-calls.ts';
 import {
-  pageRecord,
+  MOVED_QUEUES_LABEL,
+  stateImportTruncatesLogs,
+  mirroredEntriesOfType,
+  localMirrorOf,
+} from '../carried/entries.ts';
+import type { ImportedTopic, MirroredStateImport, MirroredStateEntry } from '../carried/entries.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
+import type { CoordinatorRecord, CoordinatorRecordSteps } from '../shard.ts';
+import { decodeDelayedJobsPage, encodeJobDelays, encodeDelayedJobsPage } from './delay-page.ts';
+import type { JobNotes } from './job-notes.ts';
+import type { StoredJobWindow } from './share-calls.ts';
+import {
+  delayedJobsPageRecord,
   snapshotRecord,
-  startOffsetOf,
-  storedWindow,
-  tombstonesOf,
+  shareStateStartOffset,
+  storedJobWindowOf,
+  shareStateTombstones,
 } from './share-states.ts';
 import type { ShareState, ShareStates } from './share-states.ts';
 
@@ -35,20 +40,21 @@ interface Deps {
   readonly newUuid: () => string;
 }
 
-export function* importQueues(adoption: StateImport, deps: Deps): Steps {
+export function* importQueues(adoption: MirroredStateImport, deps: Deps): CoordinatorRecordSteps {
   const { phase, entries } = adoption;
   const { states } = deps;
   const others = new Set(states.all());
   noteMoved(adoption, others);
   const stores = new Map<string, string>();
-  for (const entry of ofType(entries, 'queue')) {
+  for (const entry of mirroredEntriesOfType(entries, 'queue')) {
     const topic = localMirrorOf(adoption, entry.topicId);
     if (topic === undefined || entry.partition >= topic.partitionCount) continue;
     const known = states.find({ ...entry, topicId: topic.topicId });
     if (known !== undefined && hasMovedEarly(adoption, entry, known)) continue;
     if (known !== undefined) others.delete(known);
     const start = Math.min(entry.window.startOffset, topic.endOf(entry.partition));
-    if (phase === 'mirroring' && known !== undefined && startOffsetOf(known) === start) continue;
+    if (phase === 'mirroring' && known !== undefined && shareStateStartOffset(known) === start)
+      continue;
     // `storeId` is the key under which a queue's delayed jobs and results are stored. Derive it
     // from the source cluster's store id and the local topic id, so that a retry gets the same id,
     // but a second mirror of the same topic does not.
@@ -62,20 +68,24 @@ export function* importQueues(adoption: StateImport, deps: Deps): Steps {
   yield* cutOthers(adoption, others, deps);
 }
 
-function noteMoved({ phase, copies, note }: StateImport, states: Iterable<ShareState>): void {
+function noteMoved(
+  { phase, copies, note }: MirroredStateImport,
+  states: Iterable<ShareState>,
+): void {
   if (phase === 'mirroring') return;
   const promoted = new Set(
     [...copies.values()].flatMap((one) => (one.isPromoted ? one.topicId : [])),
   );
-  for (const { key } of states) if (promoted.has(key.topicId)) note(MOVED_QUEUES, key.groupId);
+  for (const { key } of states)
+    if (promoted.has(key.topicId)) note(MOVED_QUEUES_LABEL, key.groupId);
 }
 
 /** Adjusts the local queues of mirrored topics for which the source cluster has sent no state. */
 function* cutOthers(
-  adoption: StateImport,
+  adoption: MirroredStateImport,
   others: Iterable<ShareState>,
   { states, notes, newUuid }: Deps,
-): Steps {
+): CoordinatorRecordSteps {
   const { phase, topics, selectsGroup, note } = adoption;
   const ends = new Map<string, number>();
   for (const { key } of others) {
@@ -86,39 +96,43 @@ function* cutOthers(
       rewritten(
         adoption,
         { ...state, writer: { ...writer, ...change } },
-        storedWindow(state),
+        storedJobWindowOf(state),
         offset,
       );
     const follows = phase === 'rejoining' ? selectsGroup(key.groupId) : writer.writerId === CARRIED;
-    if (follows && truncatesLogs(adoption)) {
+    if (follows && stateImportTruncatesLogs(adoption)) {
       // Reset the queue to just a start offset, which discards its delayed jobs and pending dead
       // letters.
       const start = phase === 'rejoining' ? end : topic.startOf(key.partition);
       if (phase === 'rewinding')
         note('these queues have no state at the moment, and run all jobs again', key.groupId);
-      yield cutAt(Math.min(startOffsetOf(state), start), {
+      yield cutAt(Math.min(shareStateStartOffset(state), start), {
         storeId: newUuid(),
         writerId: CARRIED,
         lastDelayPage: -1,
         deadLetters: [],
       });
-    } else if (follows) yield tombstonesOf(state);
-    else if (truncatesLogs(adoption)) {
+    } else if (follows) yield shareStateTombstones(state);
+    else if (stateImportTruncatesLogs(adoption)) {
       ends.set(writer.storeId, end);
       yield cutAt(end, { writerId: ZERO_UUID });
       for (const page of [...states.pagesOf(state).numbers()]) {
         const stored = states.pageOf(state, page);
-        const jobs = decodePage(page, stored.jobs, stored.delays).filter(
+        const jobs = decodeDelayedJobsPage(page, stored.jobs, stored.delays).filter(
           ({ offset }) => offset < end,
         );
-        const cut = { page, jobs: encodePage(page, jobs), delays: encodeDelays(jobs) };
-        yield [pageRecord(writer.storeId, cut)];
+        const cut = {
+          page,
+          jobs: encodeDelayedJobsPage(page, jobs),
+          delays: encodeJobDelays(jobs),
+        };
+        yield [delayedJobsPageRecord(writer.storeId, cut)];
       }
     }
   }
   for (const key of ends.size > 0 ? notes.keys() : [])
     if (key.offset >= (ends.get(key.storeId) ?? Infinity))
-      yield [recordOf(shareJobNoteRecord, key)];
+      yield [encodeCoordinatorRecord(shareJobNoteRecord, key)];
 }
 
 /**
@@ -126,8 +140,8 @@ function* cutOthers(
  * than import the source cluster's. At a failover, it is kept only if it is ahead of the source.
  */
 function hasMovedEarly(
-  { phase, note }: StateImport,
-  { window, group }: Entry<'queue'>,
+  { phase, note }: MirroredStateImport,
+  { window, group }: MirroredStateEntry<'queue'>,
   known: ShareState,
 ): boolean {
   if (known.writer.writerId === CARRIED) return false;
@@ -135,18 +149,18 @@ function hasMovedEarly(
     'these queues have state at both sites, so jobs can run twice; a promotion keeps the state here only where it is further',
     group,
   );
-  return phase === 'mirroring' || startOffsetOf(known) >= window.endOffset;
+  return phase === 'mirroring' || shareStateStartOffset(known) >= window.endOffset;
 }
 
 interface Arrival {
-  readonly entry: Entry<'queue'>;
+  readonly entry: MirroredStateEntry<'queue'>;
   readonly topic: ImportedTopic;
   readonly known: ShareState | undefined;
   readonly storeId: string;
 }
 
 function queueRecords(
-  adoption: StateImport,
+  adoption: MirroredStateImport,
   { entry, topic, known, storeId }: Arrival,
 ): CoordinatorRecord[] {
   const { phase, copies, note, wallMs } = adoption;
@@ -184,9 +198,9 @@ function queueRecords(
 
 /** Returns records that truncate a share partition's state at the offset `end`, and fence its current leader. */
 function rewritten(
-  { wallMs }: StateImport,
+  { wallMs }: MirroredStateImport,
   { key, snapshot, writer }: ShareState,
-  window: StoredWindow,
+  window: StoredJobWindow,
   end: number,
 ): CoordinatorRecord[] {
   const cut = {
@@ -198,16 +212,16 @@ function rewritten(
   };
   return [
     snapshotRecord(key, { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 }, cut, wallMs),
-    recordOf(shareWriterRecord, key, writer),
+    encodeCoordinatorRecord(shareWriterRecord, key, writer),
   ];
 }
 
 /** Writes the source cluster's delayed jobs and job results, and deletes those left from an earlier failover. */
 function* storeRecords(
-  entries: readonly Entry[],
+  entries: readonly MirroredStateEntry[],
   stores: ReadonlyMap<string, string>,
   { states, notes }: Deps,
-): Steps {
+): CoordinatorRecordSteps {
   if (stores.size === 0) return;
   const written = new Set<string>();
   for (const entry of entries) {
@@ -216,8 +230,8 @@ function* storeRecords(
     if (storeId === undefined) continue;
     const key =
       entry.type === 'page'
-        ? encodeRecordKey(shareDelayPageRecord, { ...entry, storeId })
-        : encodeRecordKey(shareJobNoteRecord, { ...entry, storeId });
+        ? encodeCoordinatorRecordKey(shareDelayPageRecord, { ...entry, storeId })
+        : encodeCoordinatorRecordKey(shareJobNoteRecord, { ...entry, storeId });
     written.add(key.join());
     yield [{ key, value: entry.bytes }];
   }
@@ -228,7 +242,7 @@ function* storeRecords(
   // because their share partitions may not exist here yet.
   for (const storeId of own)
     for (const page of [...states.pagesOf({ writer: { storeId } }).numbers()])
-      yield ifStale(recordOf(shareDelayPageRecord, { storeId, page }));
+      yield ifStale(encodeCoordinatorRecord(shareDelayPageRecord, { storeId, page }));
   for (const key of notes.keys())
-    if (own.has(key.storeId)) yield ifStale(recordOf(shareJobNoteRecord, key));
+    if (own.has(key.storeId)) yield ifStale(encodeCoordinatorRecord(shareJobNoteRecord, key));
 }

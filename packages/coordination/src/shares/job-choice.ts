@@ -2,11 +2,11 @@
  * Chooses a share group member's next jobs (invariant S9). They wait in two lines, which take turns:
  * the due jobs, whose delay has ended, by their time, and the new ones by offset.
  */
-import { isDue } from './job-intake.ts';
-import { NO_KEY } from './job-window.ts';
+import { isJobRangeDue } from './job-intake.ts';
+import { NO_KEY_HASH } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
-import { offsetsOf, only, sizeOf } from './offset-ranges.ts';
-import type { ShareRules } from './share-rules.ts';
+import { offsetsInRange, singleOffsetRange, offsetRangeSize } from './offset-ranges.ts';
+import type { ShareDeliveryRules } from './share-rules.ts';
 import type { OffsetRange } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
@@ -32,7 +32,7 @@ export interface JobChoice {
 export function chooseJobs(
   jobs: UnfinishedJobs,
   demand: JobDemand,
-  rules: ShareRules,
+  rules: ShareDeliveryRules,
   isDueNext = true,
 ): JobChoice {
   const { window } = jobs;
@@ -45,7 +45,7 @@ export function chooseJobs(
   const take = (range: JobRange): void => {
     const room = (range.isInOneBatch && !demand.isStrict ? locks : wanted) - taken;
     const { firstOffset } = range;
-    let count = Math.min(sizeOf(range), room, demand.highWatermark - firstOffset);
+    let count = Math.min(offsetRangeSize(range), room, demand.highWatermark - firstOffset);
     if (isSuspect(range, rules)) {
       hasSuspect ??= window.ranges.some(
         (each) => each.member === demand.member && isSuspect(each, rules),
@@ -57,7 +57,7 @@ export function chooseJobs(
       ranges.push({ firstOffset, lastOffset: firstOffset + count - 1 });
       taken += count;
     }
-    if (count < sizeOf(range)) isExhausted = false;
+    if (count < offsetRangeSize(range)) isExhausted = false;
   };
   const { due, others } = linesOf(jobs, rules);
   const takeDue = (upTo: number): void => {
@@ -77,7 +77,7 @@ export function chooseJobs(
 }
 
 /** Whether some job could be handed out, if a member asked and a lock were free. */
-export function hasFreeJob(jobs: UnfinishedJobs, rules: ShareRules): boolean {
+export function hasFreeJob(jobs: UnfinishedJobs, rules: ShareDeliveryRules): boolean {
   const { due, others } = linesOf(jobs, rules);
   if (due.length > 0) return true;
   for (const range of others) if (isNew(range)) return true;
@@ -89,7 +89,10 @@ export function hasFreeJob(jobs: UnfinishedJobs, rules: ShareRules): boolean {
  * only one attempt left (two, if the delivery limit is above three). A worker gets such jobs one at
  * a time, so that a crash caused by one does not use up the last attempts of the others.
  */
-function isSuspect({ wasAbandoned, deliveryCount, state }: JobRange, rules: ShareRules): boolean {
+function isSuspect(
+  { wasAbandoned, deliveryCount, state }: JobRange,
+  rules: ShareDeliveryRules,
+): boolean {
   const failures = state === 'acquired' ? deliveryCount - 1 : deliveryCount;
   const limit = rules.deliveryCountLimit;
   return wasAbandoned && failures >= limit - (limit > 3 ? 2 : 1);
@@ -98,18 +101,20 @@ function isSuspect({ wasAbandoned, deliveryCount, state }: JobRange, rules: Shar
 /** `due` has single jobs, the earliest last. The new jobs are among `others`. */
 function linesOf(
   jobs: UnfinishedJobs,
-  rules: ShareRules,
+  rules: ShareDeliveryRules,
 ): { readonly due: JobRange[]; readonly others: Iterable<JobRange> } {
   const ranges = rules.isOrderedByKey ? firstOfFreeKeys(jobs) : jobs.window.ranges;
   if (jobs.window.counts.due === 0) return { due: [], others: ranges };
   const others = [...ranges];
-  const due = others.filter(isDue).flatMap(singleJobsOf);
+  const due = others.filter(isJobRangeDue).flatMap(singleJobsOf);
   return { due: due.sort((a, b) => a.dueMs - b.dueMs).reverse(), others };
 }
 
 /** A new leader loads neighbouring due jobs as one range. */
 const singleJobsOf = (range: JobRange): JobRange | JobRange[] =>
-  sizeOf(range) === 1 ? range : offsetsOf(range).map((offset) => ({ ...range, ...only(offset) }));
+  offsetRangeSize(range) === 1
+    ? range
+    : offsetsInRange(range).map((offset) => ({ ...range, ...singleOffsetRange(offset) }));
 
 const isNew = ({ state, dueMs }: JobRange): boolean => state === 'available' && dueMs === 0;
 
@@ -119,7 +124,7 @@ function* firstOfFreeKeys({ window, delayed }: UnfinishedJobs): Iterable<JobRang
   for (const { state, key } of window.ranges) if (state === 'acquired') taken.add(key);
   for (const range of window.ranges) {
     const { state, key } = range;
-    if (state !== 'available' || (key !== NO_KEY && taken.has(key))) continue;
+    if (state !== 'available' || (key !== NO_KEY_HASH && taken.has(key))) continue;
     taken.add(key);
     if (delayed.retryMsOf(key) === undefined) yield range;
   }

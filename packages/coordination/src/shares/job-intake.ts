@@ -1,12 +1,17 @@
 /** Makes a queue's jobs available to workers: new records from the log, and delayed jobs that have become due. */
 import { DELIVER_AT_AHEAD_MAX_MS } from '@relevo/domain/queue-headers';
-import type { Now } from '../shard.ts';
-import { wasStarted } from './delay-page.ts';
+import type { CoordinatorTime } from '../shard.ts';
+import { wasJobStarted } from './delay-page.ts';
 import type { DelayedJob } from './delay-page.ts';
-import { NO_KEY, UNKNOWN_KEY } from './job-window.ts';
+import { NO_KEY_HASH, UNKNOWN_KEY_HASH } from './job-window.ts';
 import type { JobRange } from './job-window.ts';
-import { appendRange, firstIndexWhere, offsetsOf, only } from './offset-ranges.ts';
-import type { ShareRules } from './share-rules.ts';
+import {
+  appendOffsetRange,
+  firstIndexWhere,
+  offsetsInRange,
+  singleOffsetRange,
+} from './offset-ranges.ts';
+import type { ShareDeliveryRules } from './share-rules.ts';
 import type { OffsetRange } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
@@ -23,13 +28,13 @@ const DUE_JOBS_MAX = 200;
 const ORDERED_DUE_JOBS_MAX = 2_000;
 
 /** The jobs in one record batch. Markers and aborted batches have none. */
-export interface BatchJobs {
+export interface RecordBatchJobs {
   /** The offset after the batch. */
   readonly nextOffset: number;
   readonly offsets: ArrayLike<number>;
   /** The time of the first delivery, in ms since 1970; 0: at once. */
   dueMsAt(index: number): number;
-  /** A hash of the key below 2^30, or `NO_KEY`. */
+  /** A hash of the key below 2^30, or `NO_KEY_HASH`. */
   keyAt(index: number): number;
 }
 
@@ -43,8 +48,8 @@ export function needsMoreJobs(jobs: UnfinishedJobs, isStarved: boolean): boolean
 /** Adds the records of the log's next batch to `jobs`. Returns false if a limit was reached before its end. */
 export function addBatchJobs(
   jobs: UnfinishedJobs,
-  batch: BatchJobs,
-  rules: ShareRules,
+  batch: RecordBatchJobs,
+  rules: ShareDeliveryRules,
   wallMs: number,
 ): boolean {
   const { offsets, nextOffset } = batch;
@@ -58,14 +63,14 @@ export function addBatchJobs(
   for (; index < offsets.length && added < room && delayed.length < DELAYS_PER_SCAN_MAX; index++) {
     const offset = offsets[index] ?? 0;
     const dueMs = Math.min(batch.dueMsAt(index), wallMs + DELIVER_AT_AHEAD_MAX_MS);
-    const key = rules.isOrderedByKey ? batch.keyAt(index) : UNKNOWN_KEY;
+    const key = rules.isOrderedByKey ? batch.keyAt(index) : UNKNOWN_KEY_HASH;
     if (dueMs > 0) {
       delayed.push({ offset, dueMs, deliveryCount: 0, key });
       continue;
     }
     added++;
-    if (rules.isOrderedByKey) jobs.window.add(only(offset), { key });
-    else appendRange(runs, only(offset));
+    if (rules.isOrderedByKey) jobs.window.add(singleOffsetRange(offset), { key });
+    else appendOffsetRange(runs, singleOffsetRange(offset));
   }
   for (const run of runs) jobs.window.add(run, { isInOneBatch: true });
   if (delayed.length > 0) jobs.delayed.add(delayed);
@@ -76,41 +81,55 @@ export function addBatchJobs(
 }
 
 /** In a key-ordered queue, returns the first offset whose record key has yet to be read from the log. */
-export function firstUnknownKey({ window }: UnfinishedJobs, rules: ShareRules): number | undefined {
+export function firstOffsetWithUnreadKey(
+  { window }: UnfinishedJobs,
+  rules: ShareDeliveryRules,
+): number | undefined {
   if (!rules.isOrderedByKey || window.counts.unknownKeys === 0) return undefined;
-  return window.ranges.find(({ key }) => key === UNKNOWN_KEY)?.firstOffset;
+  return window.ranges.find(({ key }) => key === UNKNOWN_KEY_HASH)?.firstOffset;
 }
 
 /** Fills in jobs' missing key hashes from `batch`, which must be the log's next batch at the offset `from`. */
-export function fillKeyHashes({ window }: UnfinishedJobs, from: number, batch: BatchJobs): void {
+export function fillKeyHashes(
+  { window }: UnfinishedJobs,
+  from: number,
+  batch: RecordBatchJobs,
+): void {
   const ranges = window.isolate({ firstOffset: from, lastOffset: batch.nextOffset - 1 });
-  for (const offset of ranges.filter(({ key }) => key === UNKNOWN_KEY).flatMap(offsetsOf)) {
+  for (const offset of ranges
+    .filter(({ key }) => key === UNKNOWN_KEY_HASH)
+    .flatMap(offsetsInRange)) {
     const index = firstIndexWhere(batch.offsets, (each) => each >= offset);
-    const key = batch.offsets[index] === offset ? batch.keyAt(index) : NO_KEY;
-    for (const range of window.isolate(only(offset))) window.change(range, { key });
+    const key = batch.offsets[index] === offset ? batch.keyAt(index) : NO_KEY_HASH;
+    for (const range of window.isolate(singleOffsetRange(offset))) window.change(range, { key });
   }
 }
 
 /** Returns when the next delayed job is due, in ms since 1970, or Infinity while too many jobs are waiting. */
-export function nextAdmissionMs(jobs: UnfinishedJobs, rules: ShareRules): number {
+export function nextDelayedJobDueMs(jobs: UnfinishedJobs, rules: ShareDeliveryRules): number {
   const { due, archiving } = jobs.window.counts;
   const dueMax = rules.isOrderedByKey ? ORDERED_DUE_JOBS_MAX : DUE_JOBS_MAX;
   return due < dueMax && archiving < WAITING_JOBS_MAX ? jobs.delayed.nextDueMs : Infinity;
 }
 
 /** Ends a limited number of back-offs that are dated in the future, and have been counted out. */
-export function endFutureBackoffs(jobs: UnfinishedJobs, now: Now): void {
+export function endFutureBackoffs(jobs: UnfinishedJobs, now: CoordinatorTime): void {
   for (let left = DUE_JOBS_MAX; left > 0 && jobs.delayed.endFutureBackoff(now); left--)
     jobs.changed();
 }
 
 /** Makes a limited number of delayed jobs whose time has come available to workers, earliest first. */
-export function admitDueJobs(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number): void {
-  for (let left = DUE_JOBS_MAX; left > 0 && nextAdmissionMs(jobs, rules) <= wallMs; left--) {
+export function admitDueJobs(
+  jobs: UnfinishedJobs,
+  rules: ShareDeliveryRules,
+  wallMs: number,
+): void {
+  for (let left = DUE_JOBS_MAX; left > 0 && nextDelayedJobDueMs(jobs, rules) <= wallMs; left--) {
     const job = jobs.delayed.takeDue(wallMs);
     if (job === undefined) return;
     const retryMs = rules.isOrderedByKey ? jobs.delayed.retryMsOf(job.key) : undefined;
-    if (retryMs === undefined || wasStarted(job)) jobs.window.add(only(job.offset), job);
+    if (retryMs === undefined || wasJobStarted(job))
+      jobs.window.add(singleOffsetRange(job.offset), job);
     // A failed job with the same key must be retried first, so delay this job until that retry.
     // Delay it by at least 1 ms, or with equal due times this loop would pick it again.
     else jobs.delayed.add([{ ...job, dueMs: Math.max(retryMs, job.dueMs + 1) }]);
@@ -123,14 +142,14 @@ export function admitDueJobs(jobs: UnfinishedJobs, rules: ShareRules, wallMs: nu
  * same key. Only a limited number of formerly delayed jobs can be available at once, so these
  * blocked jobs could otherwise leave no room for the retry that they wait for.
  */
-export function postponeBlocked(jobs: UnfinishedJobs): void {
+export function postponeKeyBlockedJobs(jobs: UnfinishedJobs): void {
   const { window, delayed } = jobs;
   if (window.counts.due === 0) return;
-  for (const range of window.ranges.filter(isDue)) {
+  for (const range of window.ranges.filter(isJobRangeDue)) {
     const { firstOffset: offset, deliveryCount, key } = range;
     const retryMs = delayed.retryMsOf(key);
     if (retryMs === undefined) continue;
-    if (wasStarted(range)) window.change(range, { dueMs: 0 });
+    if (wasJobStarted(range)) window.change(range, { dueMs: 0 });
     else {
       window.remove(range);
       delayed.add([{ offset, deliveryCount, key, dueMs: retryMs }]);
@@ -139,7 +158,8 @@ export function postponeBlocked(jobs: UnfinishedJobs): void {
   }
 }
 
-export const isDue = ({ state, dueMs }: JobRange): boolean => state === 'available' && dueMs > 0;
+export const isJobRangeDue = ({ state, dueMs }: JobRange): boolean =>
+  state === 'available' && dueMs > 0;
 
 function roomIn({ window }: UnfinishedJobs): number {
   const { available, due, archiving } = window.counts;

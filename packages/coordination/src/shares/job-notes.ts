@@ -6,18 +6,21 @@
  * whose note is gone is kept, so that such a job is not taken for a success.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import type { StateBudgets } from '@relevo/base/state-budgets';
-import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
+import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import type { FinishedState } from '@relevo/domain/queue-headers';
-import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  decodeCoordinatorRecordKey,
+  coordinatorRecordType,
+} from '@relevo/kafka-protocol/coordinator-record';
 import { shareJobNoteRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { ShareJobNoteKey } from '@relevo/kafka-protocol/gen/share-job-note-key';
 import { shareJobNoteValue } from '@relevo/kafka-protocol/gen/share-job-note-value';
 import type { ShareJobNoteValue } from '@relevo/kafka-protocol/gen/share-job-note-value';
-import { recordOf } from '../record-of.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { JobEvent, JobHistory } from './share-calls.ts';
-import { valueIn } from './share-states.ts';
+import { decodeShareRecordValue } from './share-states.ts';
 
 /** The kinds of information that are stored about a job. The numbers are on disk, and must not change. */
 const KIND = {
@@ -42,7 +45,7 @@ const KINDS_OF_UNFINISHED = [
   KIND.cancelling,
 ];
 /** How long an unfinished job's errors and progress are kept. It must exceed the longest delivery delay. */
-const UNFINISHED_MS = 2 * DELAY_MAX_MS;
+const UNFINISHED_MS = 2 * JOB_DELAY_MAX_MS;
 /** The estimated memory overhead of one stored job error, progress report or result. */
 const NOTE_BYTES = 512;
 const FROZEN_BYTES_MIN = 256 * 1024;
@@ -85,12 +88,12 @@ export class JobNotes {
   readonly #shelves = [...this.#evictable, this.#ofCancelling, this.#ofForgotten];
   /** The offsets in `#ofCancelling`, by store id. */
   readonly #cancelling = new Map<string, Set<number>>();
-  readonly #budgets: StateBudgets | undefined;
+  readonly #budgets: StateMemoryBudgets | undefined;
   readonly #queueStores: QueueStores;
   /** While the broker's memory budget for job results is full, they may not grow beyond this size. */
   #frozenBytes: number | undefined;
 
-  constructor(bytesMax: number, budgets?: StateBudgets, queueStores: QueueStores = () => []) {
+  constructor(bytesMax: number, budgets?: StateMemoryBudgets, queueStores: QueueStores = () => []) {
     this.#queueStores = queueStores;
     this.#bytesMax = bytesMax;
     this.#budgets = budgets;
@@ -137,7 +140,7 @@ export class JobNotes {
       if (isStale) continue;
       const data = utf8Encode(`${copyOffset}${isCommitted ? '' : OPEN_MARK}`);
       const note = { deliveryCount: 0, data, timeMs: 0, expiresMs: wallMs + UNFINISHED_MS };
-      records.push(recordOf(shareJobNoteRecord, key, note));
+      records.push(encodeCoordinatorRecord(shareJobNoteRecord, key, note));
     }
     return records;
   }
@@ -186,7 +189,9 @@ export class JobNotes {
     for (const [offset, notes] of jobs) {
       for (const [kind, before] of this.#ofJob(storeId, offset).entries()) {
         if (notes[kind] === before) continue;
-        records.push(recordOf(shareJobNoteRecord, { storeId, offset, kind }, notes[kind]));
+        records.push(
+          encodeCoordinatorRecord(shareJobNoteRecord, { storeId, offset, kind }, notes[kind]),
+        );
       }
     }
     return records;
@@ -214,15 +219,15 @@ export class JobNotes {
     for (const { notes } of this.#shelves) {
       for (const { key, expiresMs } of notes.values()) {
         if (expiresMs <= wallMs || !usedStores.has(key.storeId))
-          yield recordOf(shareJobNoteRecord, key);
+          yield encodeCoordinatorRecord(shareJobNoteRecord, key);
       }
     }
   }
 
   replay(record: CoordinatorRecord): void {
-    if (recordType(record.key) !== shareJobNoteRecord.type) return;
-    const key = decodeRecordKey(shareJobNoteRecord, record.key);
-    const value = valueIn(shareJobNoteRecord, record);
+    if (coordinatorRecordType(record.key) !== shareJobNoteRecord.type) return;
+    const key = decodeCoordinatorRecordKey(shareJobNoteRecord, record.key);
+    const value = decodeShareRecordValue(shareJobNoteRecord, record);
     const name = nameOf(key);
     const shelf = this.#shelfOf(key.kind);
     const growth = bytesOf(value) - bytesOf(shelf.notes.get(name));
@@ -271,7 +276,7 @@ export class JobNotes {
       if (offset > (highest.get(storeId) ?? this.#forgottenUpTo(storeId)))
         highest.set(storeId, offset);
     return [...highest].map(([storeId, offset]) =>
-      recordOf(
+      encodeCoordinatorRecord(
         shareJobNoteRecord,
         forgottenKey(storeId),
         shareJobNoteValue({ expiresMs: Number.MAX_SAFE_INTEGER, data: utf8Encode(String(offset)) }),
@@ -287,7 +292,7 @@ export class JobNotes {
         ...evicted.filter(({ kind }) => this.#shelfOf(kind) === this.#ofFailed),
         ...unstored.map(({ offset }) => ({ storeId, offset })),
       ]),
-      ...evicted.map((key) => recordOf(shareJobNoteRecord, key)),
+      ...evicted.map((key) => encodeCoordinatorRecord(shareJobNoteRecord, key)),
     ];
   }
 

@@ -2,19 +2,19 @@
  * A share partition's in-flight window: the unfinished jobs read from the log, except delayed ones,
  * as sorted offset ranges. Finished jobs are removed, so one slow job does not make it grow.
  */
-import { appendRange, firstIndexWhere, sizeOf } from './offset-ranges.ts';
-import type { RangeState, StoredRange } from './share-calls.ts';
+import { appendOffsetRange, firstIndexWhere, offsetRangeSize } from './offset-ranges.ts';
+import type { JobRangeState, StoredJobRange } from './share-calls.ts';
 import type { OffsetRange } from './share-types.ts';
 
 /** The record has no key. Hashes of keys are not negative. */
-export const NO_KEY = -1;
+export const NO_KEY_HASH = -1;
 /** Marks a job whose key has not been read. Keys are read only if the queue keeps order per key. */
-export const UNKNOWN_KEY = -2;
+export const UNKNOWN_KEY_HASH = -2;
 
 interface Facts {
   firstOffset: number;
   lastOffset: number;
-  state: RangeState;
+  state: JobRangeState;
   deliveryCount: number;
   /** The member that holds an acquired range. Undefined if it was acquired under an earlier leader. */
   member: string | undefined;
@@ -24,7 +24,7 @@ interface Facts {
   grant: number;
   /** When the job's delivery delay ended, or 0 if it was not delayed. */
   dueMs: number;
-  /** The hash of the record's key, or `UNKNOWN_KEY`. An offset range of several records always has `UNKNOWN_KEY`. */
+  /** The hash of the record's key, or `UNKNOWN_KEY_HASH`. An offset range of several records always has `UNKNOWN_KEY_HASH`. */
   key: number;
   /** Whether the range is known to lie within one record batch. */
   isInOneBatch: boolean;
@@ -40,7 +40,7 @@ interface Facts {
 
 export type JobRange = Readonly<Facts>;
 
-type Counts = Record<RangeState | 'due' | 'unknownKeys', number>;
+type Counts = Record<JobRangeState | 'due' | 'unknownKeys', number>;
 
 export class JobWindow {
   readonly #ranges: JobRange[] = [];
@@ -65,7 +65,7 @@ export class JobWindow {
       lockedUntilMs: facts.lockedUntilMs ?? Infinity,
       grant: 0,
       dueMs: facts.dueMs ?? 0,
-      key: facts.key ?? UNKNOWN_KEY,
+      key: facts.key ?? UNKNOWN_KEY_HASH,
       isInOneBatch: facts.isInOneBatch ?? false,
       wasAbandoned: false,
       hasProgress: facts.hasProgress ?? false,
@@ -104,11 +104,11 @@ export class JobWindow {
     return this.overlapping({ firstOffset, lastOffset });
   }
 
-  stored(): StoredRange[] {
-    const stored: StoredRange[] = [];
+  stored(): StoredJobRange[] {
+    const stored: StoredJobRange[] = [];
     for (const { firstOffset, lastOffset, state, deliveryCount, dueMs } of this.#ranges) {
       const isDue = dueMs > 0 && state !== 'archiving' ? true : undefined;
-      appendRange(stored, { firstOffset, lastOffset, state, deliveryCount, isDue }, areAlike);
+      appendOffsetRange(stored, { firstOffset, lastOffset, state, deliveryCount, isDue }, areAlike);
     }
     return stored;
   }
@@ -126,12 +126,12 @@ export class JobWindow {
   }
 
   #count(range: JobRange, sign: 1 | -1): void {
-    const records = sign * sizeOf(range);
+    const records = sign * offsetRangeSize(range);
     this.#counts[range.state] += records;
     if (range.state === 'available' && range.dueMs > 0) this.#counts.due += records;
-    if (range.key === UNKNOWN_KEY) this.#counts.unknownKeys += records;
+    if (range.key === UNKNOWN_KEY_HASH) this.#counts.unknownKeys += records;
   }
 }
 
-const areAlike = (a: StoredRange, b: StoredRange): boolean =>
+const areAlike = (a: StoredJobRange, b: StoredJobRange): boolean =>
   a.state === b.state && a.deliveryCount === b.deliveryCount && a.isDue === b.isDue;

@@ -1,12 +1,15 @@
 import type { OffsetRange } from './share-types.ts';
 
-export const sizeOf = ({ firstOffset, lastOffset }: OffsetRange): number =>
+export const offsetRangeSize = ({ firstOffset, lastOffset }: OffsetRange): number =>
   lastOffset - firstOffset + 1;
 
-export const only = (offset: number): OffsetRange => ({ firstOffset: offset, lastOffset: offset });
+export const singleOffsetRange = (offset: number): OffsetRange => ({
+  firstOffset: offset,
+  lastOffset: offset,
+});
 
-export const offsetsOf = (range: OffsetRange): number[] =>
-  Array.from({ length: sizeOf(range) }, (_, index) => range.firstOffset + index);
+export const offsetsInRange = (range: OffsetRange): number[] =>
+  Array.from({ length: offsetRangeSize(range) }, (_, index) => range.firstOffset + index);
 
 /** Binary search: `holds` must be false up to some item, and true from there on. Returns the length if it never holds. */
 export function firstIndexWhere<Item>(
@@ -24,7 +27,7 @@ export function firstIndexWhere<Item>(
 }
 
 /** Appends an offset range to `ranges`, or merges it into the last one if they are adjacent and `areAlike`. */
-export function appendRange<Range extends { firstOffset: number; lastOffset: number }>(
+export function appendOffsetRange<Range extends { firstOffset: number; lastOffset: number }>(
   ranges: Range[],
   range: Range,
   areAlike: (a: Range, b: Range) => boolean = () => true,

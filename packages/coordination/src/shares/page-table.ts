@@ -2,19 +2,23 @@
  * Stores encoded chunks (pages) of delayed jobs in one shared byte array. Each delivery rewrites a
  * page, so one array per page would create more garbage than the jobs themselves take memory.
  */
-import type { StoredPage } from './share-calls.ts';
+import type { StoredDelayedJobsPage } from './share-calls.ts';
 
 const LENGTH_BYTES = 2;
 const GROWTH = 1.5;
 
 /** Copies a page out of the tables that hold its jobs and its delays. */
-export const storedPage = (page: number, jobs: PageTable, delays: PageTable): StoredPage => ({
+export const storedDelayedJobsPage = (
+  page: number,
+  jobs: DelayedJobsPageTable,
+  delays: DelayedJobsPageTable,
+): StoredDelayedJobsPage => ({
   page,
   jobs: jobs.get(page).slice(),
   ...(delays.has(page) && { delays: delays.get(page).slice() }),
 });
 
-export class PageTable {
+export class DelayedJobsPageTable {
   /** The position of each page in `#bytes`, where its length is followed by its content. */
   readonly #positions = new Map<number, number>();
   #bytes: Uint8Array = new Uint8Array(0);

@@ -9,13 +9,13 @@
 /** The bucket holds one permit, plus those that accrue in this time. Brokers that poll late lose none of those. */
 const CAPACITY_MS = 100;
 /** The range of the time between a broker's polls. The maximum bounds how late it notices a changed limit. */
-export const POLL_MIN_MS = 10;
+export const PERMIT_POLL_MIN_MS = 10;
 export const POLL_MAX_MS = 1_000;
 /** A broker whose poll is this late may be dead, so no permits are kept for it. */
 const OVERDUE_MS = 300;
 
 /** `permits.proto` explains the fields of a poll and of its answer. */
-export interface PermitPoll {
+export interface RateLimitPermitPoll {
   readonly group: string;
   readonly broker: number;
   readonly wanted: readonly number[];
@@ -25,15 +25,15 @@ export interface PermitPoll {
   readonly roundTripMs: number;
 }
 
-export interface PermitAnswer {
+export interface RateLimitPermitAnswer {
   readonly count: number;
   readonly id: string;
   readonly waitMs: number;
 }
 
-export const capacityOf = (jobsPerMs: number): number => 1 + jobsPerMs * CAPACITY_MS;
+export const permitBucketCapacity = (jobsPerMs: number): number => 1 + jobsPerMs * CAPACITY_MS;
 
-export class PermitBucket {
+export class RateLimitPermitBucket {
   readonly #epoch: number;
   /** The last poll of each broker. The broker that was served longest ago comes first. */
   readonly #polls = new Map<number, { wanted: readonly number[]; untilMs: number }>();
@@ -66,13 +66,13 @@ export class PermitBucket {
   }
 
   take(
-    { broker, wanted, unused, unusedId, extensionMs, roundTripMs }: PermitPoll,
+    { broker, wanted, unused, unusedId, extensionMs, roundTripMs }: RateLimitPermitPoll,
     jobsPerMs: number,
     nowMs: number,
-  ): PermitAnswer {
+  ): RateLimitPermitAnswer {
     this.giveBack(unusedId, unused);
     const accrued = Math.max(0, nowMs - this.#filledMs) * jobsPerMs;
-    this.#permits = Math.min(capacityOf(jobsPerMs), this.#permits + accrued);
+    this.#permits = Math.min(permitBucketCapacity(jobsPerMs), this.#permits + accrued);
     this.#filledMs = Math.max(this.#filledMs, nowMs);
     const poll = { wanted, untilMs: Infinity };
     this.#polls.set(broker, poll);
@@ -89,7 +89,7 @@ export class PermitBucket {
     }
     const nextInMs = this.#permits < 1 ? Math.ceil(this.nextPermitMs(jobsPerMs) - nowMs) : 0;
     const isShort = count < wanted.reduce((sum, jobs) => sum + jobs, 0);
-    const waitMs = isShort ? Math.min(POLL_MAX_MS, Math.max(POLL_MIN_MS, nextInMs)) : 0;
+    const waitMs = isShort ? Math.min(POLL_MAX_MS, Math.max(PERMIT_POLL_MIN_MS, nextInMs)) : 0;
     poll.untilMs = nowMs + waitMs + OVERDUE_MS + roundTripMs;
     return { count, id: this.#lastId, waitMs };
   }

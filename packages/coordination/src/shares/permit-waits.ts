@@ -3,17 +3,20 @@
  * coordinator. Brokers' clocks may differ, so a record holds the remaining time instead of a date.
  * It is rewritten as that time runs down, and deleted at zero.
  */
-import { decodeRecordKey, recordType } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  decodeCoordinatorRecordKey,
+  coordinatorRecordType,
+} from '@relevo/kafka-protocol/coordinator-record';
 import { sharePermitWaitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import { recordOf } from '../record-of.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import { valueIn } from './share-states.ts';
+import { decodeShareRecordValue } from './share-states.ts';
 
 /** How often a remaining wait is stored again. A new coordinator repeats at most this much of it. */
 const REWRITE_MS = 10_000;
 const REWRITES_AT_ONCE_MAX = 1_000;
 
-export class PermitWaits {
+export class QueueRateLimitWaits {
   /** Each queue's stored wait, and the monotonic time from which it counts. The oldest comes first. */
   readonly #waits = new Map<string, { readonly waitMs: number; sinceMs: number }>();
   /** When the last record was made. `replay` follows at once, and has no clock of its own. */
@@ -38,7 +41,7 @@ export class PermitWaits {
     this.#writtenMs = nowMs;
     if (waitMs <= 0 && !this.#waits.has(groupId)) return [];
     const value = waitMs > 0 ? { waitMs: Math.ceil(waitMs) } : undefined;
-    return [recordOf(sharePermitWaitRecord, { groupId }, value)];
+    return [encodeCoordinatorRecord(sharePermitWaitRecord, { groupId }, value)];
   }
 
   rewrite(nowMs: number): CoordinatorRecord[] {
@@ -51,9 +54,9 @@ export class PermitWaits {
   }
 
   replay(record: CoordinatorRecord): void {
-    if (recordType(record.key) !== sharePermitWaitRecord.type) return;
-    const { groupId } = decodeRecordKey(sharePermitWaitRecord, record.key);
-    const value = valueIn(sharePermitWaitRecord, record);
+    if (coordinatorRecordType(record.key) !== sharePermitWaitRecord.type) return;
+    const { groupId } = decodeCoordinatorRecordKey(sharePermitWaitRecord, record.key);
+    const value = decodeShareRecordValue(sharePermitWaitRecord, record);
     this.#waits.delete(groupId);
     if (value) this.#waits.set(groupId, { waitMs: value.waitMs, sinceMs: this.#writtenMs });
   }

@@ -1,6 +1,6 @@
 /** The calls of the share coordinator. Leaders of partitions keep the state of their share partitions there. */
 import type { FinishedState } from '@relevo/domain/queue-headers';
-import type { LowestOffset } from '../groups/group-calls.ts';
+import type { LowestCommittedOffset } from '../groups/group-calls.ts';
 import type { JobStatus, OffsetRange } from './share-types.ts';
 
 export interface SharePartitionId {
@@ -10,26 +10,26 @@ export interface SharePartitionId {
 }
 
 /** `archiving`: the job has failed for good, and its dead letter is not written yet. */
-export type RangeState = 'available' | 'acquired' | 'archiving';
+export type JobRangeState = 'available' | 'acquired' | 'archiving';
 
-export interface StoredRange extends OffsetRange {
-  readonly state: RangeState;
+export interface StoredJobRange extends OffsetRange {
+  readonly state: JobRangeState;
   readonly deliveryCount: number;
   /** Set if these jobs were delayed and are now due, so they wait in a line of their own. Never set in state `archiving`. */
   readonly isDue?: true | undefined;
 }
 
 /** A share partition's stored progress. A job below `endOffset` is finished unless it is in `ranges` or delayed. */
-export interface StoredWindow {
+export interface StoredJobWindow {
   /** The first unfinished offset. */
   readonly startOffset: number;
   /** The first offset that the share partition has not yet read from the log. */
   readonly endOffset: number;
-  readonly ranges: readonly StoredRange[];
+  readonly ranges: readonly StoredJobRange[];
 }
 
 /** An encoded chunk (page) of delayed jobs; see `delay-page.ts`. If `jobs` is empty, the page is deleted. */
-export interface StoredPage {
+export interface StoredDelayedJobsPage {
   readonly page: number;
   readonly jobs: Uint8Array;
   /** The lengths of the jobs' back-offs. Older brokers drop them. */
@@ -47,7 +47,7 @@ export interface DeadLetterBatch {
 }
 
 /** A worker that may hold jobs of a share partition, and can present them to the partition's next leader. */
-export interface Claimant {
+export interface JobClaimant {
   readonly memberId: string;
   /** The leader epoch in which the worker was put on the list. Its locks from earlier epochs are void. */
   readonly sinceEpoch: number;
@@ -73,16 +73,16 @@ export interface JobEvent {
 }
 
 /** One atomic update of a share partition's stored state. */
-export interface StateChange {
-  readonly window: StoredWindow;
-  readonly pages: readonly StoredPage[];
+export interface ShareStateChange {
+  readonly window: StoredJobWindow;
+  readonly pages: readonly StoredDelayedJobsPage[];
   readonly events: readonly JobEvent[];
   /** The new list of claimants; undefined: it has not changed. */
-  readonly claimants?: readonly Claimant[] | undefined;
+  readonly claimants?: readonly JobClaimant[] | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
 }
 
-export interface OpenRequest extends SharePartitionId {
+export interface OpenShareStateRequest extends SharePartitionId {
   readonly leaderEpoch: number;
   /** Identifies the leader as the writer of this state. It picks a new UUID whenever it loads the share partition. */
   readonly writerId: string;
@@ -90,23 +90,23 @@ export interface OpenRequest extends SharePartitionId {
   readonly startOffset?: number | undefined;
 }
 
-export interface OpenedState {
+export interface OpenedShareState {
   readonly stateEpoch: number;
-  readonly window: StoredWindow;
+  readonly window: StoredJobWindow;
   readonly pageCount: number;
-  readonly claimants?: readonly Claimant[] | undefined;
+  readonly claimants?: readonly JobClaimant[] | undefined;
   /** The sorted offsets of the jobs that are cancelled, but not finished yet. */
   readonly cancelled?: readonly number[] | undefined;
   readonly deadLetters?: DeadLetterBatch | undefined;
 }
 
-export interface StateWriter extends SharePartitionId {
+export interface ShareStateWriter extends SharePartitionId {
   readonly leaderEpoch: number;
   readonly writerId: string;
   readonly stateEpoch: number;
 }
 
-export interface WriteRequest extends StateWriter, StateChange {
+export interface WriteShareStateRequest extends ShareStateWriter, ShareStateChange {
   /** Numbers a leader's writes, from 1 after each `open`. The coordinator ignores a number that it has seen. */
   readonly sequence: number;
   readonly resultRetentionMs: number;
@@ -118,7 +118,7 @@ export interface JobHistory extends JobStatus {
   readonly isRejected: boolean;
 }
 
-export interface PartitionStart {
+export interface SharePartitionStart {
   readonly topicId: string;
   readonly partition: number;
   readonly startOffset: number;
@@ -129,7 +129,7 @@ interface OfGroup {
 }
 
 /** Says where the copies of failed jobs are. Each is in the partition of its job. */
-export interface CopyLinks extends OfGroup {
+export interface FailedJobCopyLinks extends OfGroup {
   readonly links: readonly (Omit<SharePartitionId, 'group'> & {
     readonly offset: number;
     readonly copyOffset: number;
@@ -138,21 +138,24 @@ export interface CopyLinks extends OfGroup {
   readonly isCommitted: boolean;
 }
 
-export type ShareCalls = {
+export type ShareCoordinatorCalls = {
   /** Loads a share partition's state for its leader, and bumps the state epoch to fence earlier leaders. */
-  readonly open: [OpenRequest, { readonly state?: OpenedState }];
+  readonly open: [OpenShareStateRequest, { readonly state?: OpenedShareState }];
   /** Returns the next few stored chunks (pages) of a share partition's delayed jobs, starting at `fromPage`. */
-  readonly pages: [StateWriter & { readonly fromPage: number }, readonly StoredPage[]];
-  readonly write: [WriteRequest, null];
+  readonly pages: [
+    ShareStateWriter & { readonly fromPage: number },
+    readonly StoredDelayedJobsPage[],
+  ];
+  readonly write: [WriteShareStateRequest, null];
   /** Fails if the calling leader was fenced, and may no longer write the share partition's state. */
-  readonly check: [StateWriter, null];
+  readonly check: [ShareStateWriter, null];
   readonly histories: [
     SharePartitionId & { readonly offsets: readonly number[] },
     readonly JobHistory[],
   ];
   /** Fails if the coordinator lacks the memory to remember another cancelled job. */
   readonly admitCancellation: [OfGroup, null];
-  readonly linkCopies: [CopyLinks, null];
+  readonly linkCopies: [FailedJobCopyLinks, null];
   /** Lists the jobs in these topics that have failed for good and have no copy, newest first. */
   readonly failed: [
     OfGroup & {
@@ -169,12 +172,12 @@ export type ShareCalls = {
   /** Returns what is left of a queue's stored wait for the next permit of its rate limit, in ms. */
   readonly permitWait: [OfGroup, number];
   readonly storePermitWait: [OfGroup & { readonly waitMs: number }, null];
-  readonly describe: [OfGroup, readonly PartitionStart[]];
-  readonly reset: [OfGroup & { readonly starts: readonly PartitionStart[] }, null];
+  readonly describe: [OfGroup, readonly SharePartitionStart[]];
+  readonly reset: [OfGroup & { readonly starts: readonly SharePartitionStart[] }, null];
   /** Deletes a share group's state in a limited number of partitions, and returns those. Repeat until it is empty. */
   readonly delete: [
     OfGroup & { readonly topicIds?: readonly string[] | undefined },
-    readonly PartitionStart[],
+    readonly SharePartitionStart[],
   ];
   /** The share partitions with failed jobs whose dead letters are not written yet. */
   readonly withDeadLetters: [null, readonly SharePartitionId[]];
@@ -184,8 +187,11 @@ export type ShareCalls = {
    * Returns the share groups' start offsets, so that retention can keep unfinished jobs. It covers
    * `topics`, and every share partition that has ever had delayed jobs.
    */
-  readonly lowestOffsets: [{ readonly topics: readonly string[] }, readonly LowestOffset[]];
+  readonly lowestOffsets: [
+    { readonly topics: readonly string[] },
+    readonly LowestCommittedOffset[],
+  ];
 };
 
 /** The most share partitions that one call resets or deletes. */
-export const PARTITIONS_PER_CALL_MAX = 500;
+export const SHARE_PARTITIONS_PER_CALL_MAX = 500;

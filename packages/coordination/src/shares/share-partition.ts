@@ -21,27 +21,36 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Random } from '@relevo/base/ports';
 import { ABANDONED_JOB_ERRORS, JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
-import type { CallRefusal, Now } from '../shard.ts';
-import { whyInvalid, whyNotClaimable, whyNotHeld } from './acknowledgement-checks.ts';
-import { dropCancelled, endCancellation, markCancelled } from './cancelled-jobs.ts';
-import { memberIdOf } from './claimants.ts';
+import type { CallRefusal, CoordinatorTime } from '../shard.ts';
+import {
+  whyAcknowledgementsInvalid,
+  whyJobNotClaimable,
+  whyJobsNotHeldByMember,
+} from './acknowledgement-checks.ts';
+import { dropCancelledJobs, endJobCancellation, markJobCancelled } from './cancelled-jobs.ts';
+import { memberIdOfLockHolder } from './claimants.ts';
 import { chooseJobs } from './job-choice.ts';
 import type { JobDemand } from './job-choice.ts';
 import {
   admitDueJobs,
   endFutureBackoffs,
-  firstUnknownKey,
-  nextAdmissionMs,
-  postponeBlocked,
+  firstOffsetWithUnreadKey,
+  nextDelayedJobDueMs,
+  postponeKeyBlockedJobs,
   addBatchJobs,
   needsMoreJobs,
 } from './job-intake.ts';
-import type { BatchJobs } from './job-intake.ts';
+import type { RecordBatchJobs } from './job-intake.ts';
 import type { JobRange } from './job-window.ts';
-import { appendRange, offsetsOf, only, sizeOf } from './offset-ranges.ts';
-import type { OpenedState } from './share-calls.ts';
+import {
+  appendOffsetRange,
+  offsetsInRange,
+  singleOffsetRange,
+  offsetRangeSize,
+} from './offset-ranges.ts';
+import type { OpenedShareState } from './share-calls.ts';
 import { backoffAfter } from './share-rules.ts';
-import type { ShareRules } from './share-rules.ts';
+import type { ShareDeliveryRules } from './share-rules.ts';
 import type { Acknowledgement, AcquiredRange, JobClaim, OffsetRange } from './share-types.ts';
 import { UnfinishedJobs } from './unfinished-jobs.ts';
 
@@ -96,7 +105,7 @@ export class SharePartition {
   readonly jobs: UnfinishedJobs = new UnfinishedJobs();
   readonly #count: (outcome: JobOutcome, records: number) => void;
   readonly #random: Pick<Random, 'float'>;
-  #rules: ShareRules;
+  #rules: ShareDeliveryRules;
   #lastGrant = 0;
   #logStartOffset = 0;
   /** The log must be read up to this offset, because a worker claims a job below it. */
@@ -115,7 +124,7 @@ export class SharePartition {
 
   /** Creates an empty share partition. To load stored state, fill `jobs.delayed` and then call `restore`. */
   constructor(
-    rules: ShareRules,
+    rules: ShareDeliveryRules,
     count: (outcome: JobOutcome, records: number) => void,
     random: Pick<Random, 'float'>,
   ) {
@@ -126,9 +135,9 @@ export class SharePartition {
 
   /** Loads stored state. `graceMs` is how long members may keep working on jobs from the previous leader. */
   restore(
-    { window, deadLetters, claimants = [], cancelled = [] }: OpenedState,
+    { window, deadLetters, claimants = [], cancelled = [] }: OpenedShareState,
     { logEndOffset, graceMs }: { readonly logEndOffset: number; readonly graceMs: number },
-    now: Now,
+    now: CoordinatorTime,
   ): void {
     const { jobs } = this;
     const { isOrderedByKey, lockDurationMs } = this.#rules;
@@ -155,12 +164,12 @@ export class SharePartition {
       jobs.changed();
     }
     for (const offset of cancelled.filter((each) => each >= logEndOffset)) {
-      endCancellation(jobs, offset, 'done');
+      endJobCancellation(jobs, offset, 'done');
       jobs.changed();
     }
   }
 
-  configure(rules: ShareRules): void {
+  configure(rules: ShareDeliveryRules): void {
     this.#rules = rules;
     this.#isExhausted = false;
   }
@@ -177,11 +186,11 @@ export class SharePartition {
 
   /** The first offset whose record key must be read from the log before a key-ordered queue can deliver jobs. */
   get firstUnknownKey(): number | undefined {
-    return firstUnknownKey(this.jobs, this.#rules);
+    return firstOffsetWithUnreadKey(this.jobs, this.#rules);
   }
 
   /** Adds the records of the log's next batch as jobs. Returns false if a limit was reached before its end. */
-  scan(batch: BatchJobs, now: Now): boolean {
+  scan(batch: RecordBatchJobs, now: CoordinatorTime): boolean {
     this.#isExhausted = false;
     const isComplete = addBatchJobs(this.jobs, batch, this.#rules, now.wallMs);
     this.#dropCancelled();
@@ -205,7 +214,7 @@ export class SharePartition {
   /** Drops the jobs in this offset range, because compaction or retention has removed their records. */
   dropCompacted(part: OffsetRange): void {
     for (const range of this.jobs.window.isolate(part)) {
-      this.#count('deleted', sizeOf(range));
+      this.#count('deleted', offsetRangeSize(range));
       this.#finish(range);
     }
   }
@@ -219,11 +228,11 @@ export class SharePartition {
     return hasJobs && !this.jobs.claimants.areAwaited && this.firstUnknownKey === undefined;
   }
 
-  acquire(demand: JobDemand, now: Now): LockedRecords | undefined {
+  acquire(demand: JobDemand, now: CoordinatorTime): LockedRecords | undefined {
     this.tick(now);
     const { jobs } = this;
     if (!this.mayDeliver) return undefined;
-    if (this.#rules.isOrderedByKey) postponeBlocked(jobs);
+    if (this.#rules.isOrderedByKey) postponeKeyBlockedJobs(jobs);
     const wanted = this.#wasCut ? { ...demand, maxRecords: 1 } : demand;
     const choice = chooseJobs(jobs, wanted, this.#rules, this.#dueLead <= 0);
     this.#isExhausted = choice.isExhausted;
@@ -250,7 +259,7 @@ export class SharePartition {
         deliveryCount,
       });
       this.#dueLead += leadOf(range);
-      appendRange(ranges, { firstOffset, lastOffset });
+      appendOffsetRange(ranges, { firstOffset, lastOffset });
       needsWrite ||= deliveryCount > 1;
     }
     if (needsWrite) jobs.changed();
@@ -258,7 +267,7 @@ export class SharePartition {
   }
 
   /** Marks the grant's records below `endOffset` as sent, and returns them. The rest become available again. */
-  deliver(grant: LockedRecords, endOffset: number, now: Now): AcquiredRange[] {
+  deliver(grant: LockedRecords, endOffset: number, now: CoordinatorTime): AcquiredRange[] {
     const { window } = this.jobs;
     const delivered: AcquiredRange[] = [];
     if (window.find(endOffset)?.grant === grant.id)
@@ -274,8 +283,8 @@ export class SharePartition {
         continue;
       }
       this.#lock(range, now);
-      this.#count('delivered', sizeOf(range));
-      appendRange(delivered, { firstOffset, lastOffset, deliveryCount }, haveSameCount);
+      this.#count('delivered', offsetRangeSize(range));
+      appendOffsetRange(delivered, { firstOffset, lastOffset, deliveryCount }, haveSameCount);
     }
     return delivered;
   }
@@ -284,12 +293,12 @@ export class SharePartition {
   acknowledge(
     member: string,
     acknowledgements: readonly Acknowledgement[],
-    now: Now,
+    now: CoordinatorTime,
   ): CallRefusal | undefined {
-    const invalid = whyInvalid(acknowledgements);
+    const invalid = whyAcknowledgementsInvalid(acknowledgements);
     if (invalid !== undefined) return { code: 'INVALID_REQUEST', message: invalid };
     this.#expireLocks(now);
-    const notHeld = whyNotHeld(this.jobs, member, acknowledgements);
+    const notHeld = whyJobsNotHeldByMember(this.jobs, member, acknowledgements);
     if (notHeld !== undefined) return { code: 'INVALID_RECORD_STATE', message: notHeld };
     for (const each of acknowledgements) {
       for (const range of this.jobs.window.isolate(each)) this.#apply(each, range, now);
@@ -302,7 +311,11 @@ export class SharePartition {
    * Lets a worker keep the jobs that it got from earlier leaders. `claims` must list them all.
    * Returns the reason for each refused claim, or undefined if more of the log must be read first.
    */
-  claim(member: string, claims: readonly JobClaim[], now: Now): Map<JobClaim, string> | undefined {
+  claim(
+    member: string,
+    claims: readonly JobClaim[],
+    now: CoordinatorTime,
+  ): Map<JobClaim, string> | undefined {
     this.tick(now);
     const { jobs } = this;
     const { claimants, window, delayed } = jobs;
@@ -314,14 +327,14 @@ export class SharePartition {
     const refused = new Map<JobClaim, string>();
     for (const claim of claims) {
       const { offset, attempt: deliveryCount } = claim;
-      const why = whyNotClaimable(jobs, member, claim);
+      const why = whyJobNotClaimable(jobs, member, claim);
       if (why !== undefined) {
         refused.set(claim, why);
         continue;
       }
       // The previous leader may have delivered a delayed job before it stored that the job was due.
-      if (delayed.removeSome(offset, offset + 1) > 0) window.add(only(offset), {});
-      for (const range of window.isolate(only(offset))) {
+      if (delayed.removeSome(offset, offset + 1) > 0) window.add(singleOffsetRange(offset), {});
+      for (const range of window.isolate(singleOffsetRange(offset))) {
         window.change(range, { state: 'acquired', member, deliveryCount, isClaimed: true });
         this.#lock(range, now);
         this.#count('claimed', 1);
@@ -335,9 +348,9 @@ export class SharePartition {
     return refused;
   }
 
-  /** Cancels the job at `offset`, which must be in the log. See `markCancelled`. */
+  /** Cancels the job at `offset`, which must be in the log. See `markJobCancelled`. */
   cancel(offset: number): boolean {
-    const isNew = markCancelled(this.jobs, offset);
+    const isNew = markJobCancelled(this.jobs, offset);
     this.#dropCancelled();
     return isNew;
   }
@@ -348,32 +361,34 @@ export class SharePartition {
       if (range.grant === 0) this.#fail(range, { type: 'abandoned', error });
       else this.#giveBack(range);
     }
-    this.jobs.claimants.remove(memberIdOf(member));
+    this.jobs.claimants.remove(memberIdOfLockHolder(member));
     this.#dropCancelled();
   }
 
   /** Marks these failed jobs as finished, once they are written to the dead-letter topic. */
   archived(offsets: readonly number[]): void {
-    for (const range of offsets.flatMap((offset) => this.jobs.window.isolate(only(offset)))) {
+    for (const range of offsets.flatMap((offset) =>
+      this.jobs.window.isolate(singleOffsetRange(offset)),
+    )) {
       if (range.state === 'archiving') this.#archive(range);
     }
   }
 
   // ------------------------------------------------------------------------------------------ time
 
-  tick(now: Now): void {
+  tick(now: CoordinatorTime): void {
     if (now.monotonicMs >= this.jobs.claimants.waitEndMs) this.jobs.claimants.endWait();
     this.#expireLocks(now);
     this.#dropCancelled();
     endFutureBackoffs(this.jobs, now);
-    if (nextAdmissionMs(this.jobs, this.#rules) > now.wallMs) return;
+    if (nextDelayedJobDueMs(this.jobs, this.#rules) > now.wallMs) return;
     admitDueJobs(this.jobs, this.#rules, now.wallMs);
     this.#isExhausted = false;
   }
 
   /** When to call `tick`, in monotonic time; Infinity: never. */
-  nextDeadlineMs(now: Now): number {
-    const dueInMs = nextAdmissionMs(this.jobs, this.#rules) - now.wallMs;
+  nextDeadlineMs(now: CoordinatorTime): number {
+    const dueInMs = nextDelayedJobDueMs(this.jobs, this.#rules) - now.wallMs;
     return Math.min(
       this.#nextExpiryMs,
       this.jobs.claimants.waitEndMs,
@@ -382,7 +397,7 @@ export class SharePartition {
     );
   }
 
-  #expireLocks({ monotonicMs }: Now): void {
+  #expireLocks({ monotonicMs }: CoordinatorTime): void {
     if (monotonicMs < this.#nextExpiryMs) return;
     this.#nextExpiryMs = Infinity;
     for (const range of this.jobs.window.ranges.filter(({ state }) => state === 'acquired')) {
@@ -399,16 +414,17 @@ export class SharePartition {
 
   // ----------------------------------------------------------------------------------- transitions
 
-  #apply(action: Acknowledgement, range: JobRange, now: Now): void {
+  #apply(action: Acknowledgement, range: JobRange, now: CoordinatorTime): void {
     const { jobs } = this;
     switch (action.type) {
       case 'accept':
-        if (jobs.isCancelled(range.firstOffset)) endCancellation(jobs, range.firstOffset, 'done');
+        if (jobs.isCancelled(range.firstOffset))
+          endJobCancellation(jobs, range.firstOffset, 'done');
         // The bytes are copied, because the protocol handler may reuse their buffer.
         if (action.result !== undefined)
           jobs.report('accepted', range, new Uint8Array(action.result));
         else if (range.deliveryCount > 1 || range.hasProgress) jobs.report('done', range);
-        this.#count('accepted', sizeOf(range));
+        this.#count('accepted', offsetRangeSize(range));
         return this.#finish(range);
       case 'gap':
         return this.#finish(range);
@@ -417,7 +433,7 @@ export class SharePartition {
         const spreadMs =
           action.delayMs === undefined ? fullMs * (this.#rules.backoffJitter ?? 0) : 0;
         // Jobs that are released together must not come back together, so each gets its own delay.
-        for (const part of spreadMs > 0 ? offsetsOf(range).map(only) : [range]) {
+        for (const part of spreadMs > 0 ? offsetsInRange(range).map(singleOffsetRange) : [range]) {
           const delayMs = Math.ceil(fullMs - (spreadMs > 0 ? spreadMs * this.#random.float() : 0));
           const dueMs = delayMs > 0 ? now.wallMs + delayMs : undefined;
           this.#fail(part, { type: 'released', error: action.error, dueMs, delayMs });
@@ -445,22 +461,22 @@ export class SharePartition {
           key: range.key,
           isPostponed: true,
         };
-        this.#count('postponed', sizeOf(range));
+        this.#count('postponed', offsetRangeSize(range));
         jobs.window.remove(range);
-        jobs.delayed.add(offsetsOf(range).map((offset) => ({ ...job, offset })));
+        jobs.delayed.add(offsetsInRange(range).map((offset) => ({ ...job, offset })));
         return this.#changed();
       }
     }
   }
 
   #dropCancelled(): void {
-    const count = this.jobs.cancelled.length === 0 ? 0 : dropCancelled(this.jobs);
+    const count = this.jobs.cancelled.length === 0 ? 0 : dropCancelledJobs(this.jobs);
     if (count === 0) return;
     this.#count('cancelled', count);
     this.#isExhausted = false;
   }
 
-  #lock(range: JobRange, now: Now): void {
+  #lock(range: JobRange, now: CoordinatorTime): void {
     const lockedUntilMs = now.monotonicMs + this.#rules.lockDurationMs;
     this.jobs.window.change(range, { lockedUntilMs, grant: 0 });
     this.#nextExpiryMs = Math.min(this.#nextExpiryMs, lockedUntilMs);
@@ -493,7 +509,7 @@ export class SharePartition {
     // A cancelled job gets neither a retry nor a dead letter. Its range always has only that job.
     if (this.jobs.isCancelled(range.firstOffset)) return this.#finish(range);
     if (type === 'rejected' || deliveryCount >= this.#rules.deliveryCountLimit) {
-      if (type !== 'rejected') this.#count('exhausted', sizeOf(range));
+      if (type !== 'rejected') this.#count('exhausted', offsetRangeSize(range));
       if (!this.#rules.hasDeadLetters) return this.#archive(range);
       window.change(range, { ...UNLOCKED, state: 'archiving' });
     } else if (dueMs === undefined) {
@@ -501,7 +517,7 @@ export class SharePartition {
     } else {
       window.remove(range);
       delayed.add(
-        offsetsOf(range).map((offset) => ({ offset, dueMs, delayMs, deliveryCount, key })),
+        offsetsInRange(range).map((offset) => ({ offset, dueMs, delayMs, deliveryCount, key })),
       );
     }
     this.#changed();
@@ -523,7 +539,8 @@ export class SharePartition {
   }
 }
 
-const leadOf = (range: JobRange): number => (range.dueMs > 0 ? sizeOf(range) : -sizeOf(range));
+const leadOf = (range: JobRange): number =>
+  range.dueMs > 0 ? offsetRangeSize(range) : -offsetRangeSize(range);
 
 const isUnclaimed = ({ state, member }: JobRange): boolean =>
   state === 'acquired' && member === undefined;

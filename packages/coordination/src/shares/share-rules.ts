@@ -1,5 +1,5 @@
 /** The delivery rules of a share group, such as its lock duration, delivery limit and retry backoff. */
-export interface ShareRules {
+export interface ShareDeliveryRules {
   readonly lockDurationMs: number;
   readonly deliveryCountLimit: number;
   /** Records of one share partition that can be acquired at a time. */
@@ -14,7 +14,7 @@ export interface ShareRules {
 }
 
 /** Returns the retry delay, in ms, for a job that has failed its attempt number `deliveryCount`. */
-export const backoffAfter = (deliveryCount: number, rules: ShareRules): number =>
+export const backoffAfter = (deliveryCount: number, rules: ShareDeliveryRules): number =>
   Math.min(
     Math.max(rules.backoffMs, rules.backoffMaxMs),
     rules.backoffMs * 2 ** Math.min(deliveryCount - 1, 40),

@@ -6,49 +6,49 @@ import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets, StateHeapBytesByKind } from '@relevo/base/state-budgets';
 import { shareWriterRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
-import type { StateImport, StateImporter } from '../carried/entries.ts';
-import type { LowestOffset } from '../groups/group-calls.ts';
+import type { MirroredStateImport, MirroredStateImporter } from '../carried/entries.ts';
+import type { LowestCommittedOffset } from '../groups/group-calls.ts';
 import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';
-import { recordOf } from '../record-of.ts';
-import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
+import { expiryReferenceTimeMs, EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
-  Decision,
-  CreatedState,
-  Now,
+  CoordinatorDecision,
+  CreatedCoordinatorState,
+  CoordinatorTime,
   RequestOf,
   ResponseOf,
-  Shard,
-  Steps,
+  CoordinatorStateShard,
+  CoordinatorRecordSteps,
 } from '../shard.ts';
 import { CARRIED, importQueues } from './imported-queues.ts';
 import { JobNotes } from './job-notes.ts';
-import { PermitWaits } from './permit-waits.ts';
-import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
+import { QueueRateLimitWaits } from './permit-waits.ts';
+import { SHARE_PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
 import type {
-  CopyLinks,
-  OpenRequest,
-  PartitionStart,
-  ShareCalls,
+  FailedJobCopyLinks,
+  OpenShareStateRequest,
+  SharePartitionStart,
+  ShareCoordinatorCalls,
   SharePartitionId,
-  StateWriter,
-  StoredWindow,
-  WriteRequest,
+  ShareStateWriter,
+  StoredJobWindow,
+  WriteShareStateRequest,
 } from './share-calls.ts';
 import {
   ShareStates,
-  claimantsRecord,
+  jobClaimantsRecord,
   hasDeadLetters,
-  pageRecord,
+  delayedJobsPageRecord,
   snapshotRecord,
-  startOffsetOf,
-  storedWindow,
-  tombstonesOf,
-  windowRecord,
+  shareStateStartOffset,
+  storedJobWindowOf,
+  shareStateTombstones,
+  shareStateRecord,
 } from './share-states.ts';
 import type { ShareState } from './share-states.ts';
 
@@ -64,25 +64,31 @@ const SWEEP_RECORDS_MAX = 1_000;
 export interface ShareShardDeps {
   readonly topics: TopicCatalog;
   readonly newUuid: () => string;
-  readonly stateBudgets?: StateBudgets;
+  readonly stateBudgets?: StateMemoryBudgets;
 }
 
 /** The result of a share coordinator call. It can announce new start offsets, which log retention needs. */
-type ShareDecision = Decision<ResponseOf<ShareCalls>, LowestOffset>;
+type ShareDecision = CoordinatorDecision<ResponseOf<ShareCoordinatorCalls>, LowestCommittedOffset>;
 
-interface Answer<Kind extends keyof ShareCalls = keyof ShareCalls> {
-  readonly response: ShareCalls[Kind][1];
+interface Answer<Kind extends keyof ShareCoordinatorCalls = keyof ShareCoordinatorCalls> {
+  readonly response: ShareCoordinatorCalls[Kind][1];
   readonly records?: readonly CoordinatorRecord[];
-  readonly notices?: readonly LowestOffset[];
+  readonly notices?: readonly LowestCommittedOffset[];
 }
 
-export class ShareShard
-  implements Shard<RequestOf<ShareCalls>, ResponseOf<ShareCalls>, LowestOffset>, StateImporter
+export class ShareCoordinatorShard
+  implements
+    CoordinatorStateShard<
+      RequestOf<ShareCoordinatorCalls>,
+      ResponseOf<ShareCoordinatorCalls>,
+      LowestCommittedOffset
+    >,
+    MirroredStateImporter
 {
   readonly #deps: ShareShardDeps;
   readonly #states = new ShareStates();
   readonly #notes: JobNotes;
-  readonly #permitWaits = new PermitWaits();
+  readonly #permitWaits = new QueueRateLimitWaits();
   #sweepMs = 0;
 
   constructor(options: { readonly noteBytesMax: number }, deps: ShareShardDeps) {
@@ -92,30 +98,30 @@ export class ShareShard
     );
   }
 
-  handle(call: RequestOf<ShareCalls>, to: CallId, now: Now): ShareDecision {
+  handle(call: RequestOf<ShareCoordinatorCalls>, to: CallId, now: CoordinatorTime): ShareDecision {
     try {
       const { response, records = [], notices = [] } = this.#answer(call, now);
       return { records, notices, replies: [{ to, outcome: { response } }] };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       const refusal = { code: error.code, message: error.message };
-      return { ...EMPTY_DECISION, replies: [{ to, outcome: { refusal } }] };
+      return { ...EMPTY_COORDINATOR_DECISION, replies: [{ to, outcome: { refusal } }] };
     }
   }
 
-  importState(adoption: StateImport): Steps {
+  importState(adoption: MirroredStateImport): CoordinatorRecordSteps {
     return importQueues(adoption, { ...this.#deps, states: this.#states, notes: this.#notes });
   }
 
   abandonCall(): void {}
 
-  tick(now: Now): ShareDecision {
+  tick(now: CoordinatorTime): ShareDecision {
     if (now.monotonicMs >= this.#permitWaits.nextRewriteMs && now.monotonicMs < this.#sweepMs)
-      return { ...EMPTY_DECISION, records: this.#permitWaits.rewrite(now.monotonicMs) };
+      return { ...EMPTY_COORDINATOR_DECISION, records: this.#permitWaits.rewrite(now.monotonicMs) };
     const records: CoordinatorRecord[] = [];
     for (const some of this.#garbage(now)) if (records.push(...some) >= SWEEP_RECORDS_MAX) break;
     this.#sweepMs = now.monotonicMs + (records.length < SWEEP_RECORDS_MAX ? SWEEP_EVERY_MS : 0);
-    return { ...EMPTY_DECISION, records };
+    return { ...EMPTY_COORDINATOR_DECISION, records };
   }
 
   nextDeadlineMs(): number {
@@ -124,10 +130,10 @@ export class ShareShard
 
   topicsChanged(): ShareDecision {
     this.#sweepMs = 0;
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     const { count, claimantCount } = this.#states;
     const queues =
       count * STATE_BYTES +
@@ -137,7 +143,10 @@ export class ShareShard
     return { queues, job_results: this.#notes.heapBytes };
   }
 
-  createdState({ kind, request }: RequestOf<ShareCalls>): CreatedState | undefined {
+  createdState({
+    kind,
+    request,
+  }: RequestOf<ShareCoordinatorCalls>): CreatedCoordinatorState | undefined {
     if (kind === 'admitCancellation') return { kinds: ['queues'], isGrowth: true };
     if (kind !== 'open' && kind !== 'reset') return undefined;
     if (kind === 'open' && (request.startOffset === undefined || this.#states.find(request)))
@@ -151,12 +160,12 @@ export class ShareShard
     this.#permitWaits.replay(record);
   }
 
-  loaded(now: Now): ShareDecision {
+  loaded(now: CoordinatorTime): ShareDecision {
     this.#permitWaits.loaded(now.monotonicMs);
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
-  #answer({ kind, request }: RequestOf<ShareCalls>, now: Now): Answer {
+  #answer({ kind, request }: RequestOf<ShareCoordinatorCalls>, now: CoordinatorTime): Answer {
     switch (kind) {
       case 'open':
         return this.#open(request, now);
@@ -202,9 +211,9 @@ export class ShareShard
         const states = this.#states
           .ofGroup(request.group)
           .filter(({ key }) => request.topicIds?.includes(key.topicId) ?? true)
-          .slice(0, PARTITIONS_PER_CALL_MAX);
+          .slice(0, SHARE_PARTITIONS_PER_CALL_MAX);
         this.#sweepMs = 0;
-        const records = states.flatMap(tombstonesOf);
+        const records = states.flatMap(shareStateTombstones);
         if (request.topicIds === undefined)
           records.push(...this.#permitWaits.write(request.group, 0, now.monotonicMs));
         return { response: states.map(startOf), records };
@@ -222,7 +231,7 @@ export class ShareShard
     }
   }
 
-  #open(request: OpenRequest, now: Now): Answer<'open'> {
+  #open(request: OpenShareStateRequest, now: CoordinatorTime): Answer<'open'> {
     const { group, partition, leaderEpoch, writerId } = request;
     const topic = this.#topicOf(request).name;
     const known = this.#states.find(request);
@@ -233,7 +242,7 @@ export class ShareShard
       throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', message);
     }
     if (request.startOffset !== undefined) this.#checkNotHeld(request, 'take jobs');
-    const window = known ? storedWindow(known) : this.#firstWindow(request);
+    const window = known ? storedJobWindowOf(known) : this.#firstWindow(request);
     if (window === undefined) return { response: {} };
     const state = known ?? this.#newState(request, now);
     const { key, snapshot, writer } = state;
@@ -257,14 +266,17 @@ export class ShareShard
       response: { state: opened },
       records: [
         snapshotRecord(key, { ...snapshot, stateEpoch, leaderEpoch }, window, now.wallMs),
-        recordOf(shareWriterRecord, key, { ...writer, writerId, sequence: 0 }),
-        ...(claimants === state.claimants ? [] : [claimantsRecord(key, [])]),
+        encodeCoordinatorRecord(shareWriterRecord, key, { ...writer, writerId, sequence: 0 }),
+        ...(claimants === state.claimants ? [] : [jobClaimantsRecord(key, [])]),
       ],
       notices: [{ group, topic, partition, offset: window.startOffset }],
     };
   }
 
-  #link({ group, links, isCommitted }: CopyLinks, now: Now): Answer<'linkCopies'> {
+  #link(
+    { group, links, isCommitted }: FailedJobCopyLinks,
+    now: CoordinatorTime,
+  ): Answer<'linkCopies'> {
     const known = links.flatMap((link) => {
       const storeId = this.#states.find({ ...link, group })?.writer.storeId;
       return storeId === undefined ? [] : [{ ...link, storeId }];
@@ -273,8 +285,8 @@ export class ShareShard
   }
 
   #failed(
-    { group, topicIds, skip, limit, only }: ShareCalls['failed'][0],
-    now: Now,
+    { group, topicIds, skip, limit, only }: ShareCoordinatorCalls['failed'][0],
+    now: CoordinatorTime,
   ): Answer<'failed'> {
     const states = this.#states
       .ofGroup(group)
@@ -317,7 +329,12 @@ export class ShareShard
    * Returns a share partition's initial state. It starts at offset 0 if the partition was added to
    * a topic that the group was already reading.
    */
-  #firstWindow({ group, topicId, partition, startOffset }: OpenRequest): StoredWindow | undefined {
+  #firstWindow({
+    group,
+    topicId,
+    partition,
+    startOffset,
+  }: OpenShareStateRequest): StoredJobWindow | undefined {
     if (startOffset === undefined) return undefined;
     const wasAdded = this.#states
       .ofGroup(group)
@@ -325,7 +342,7 @@ export class ShareShard
     return emptyWindow(wasAdded ? 0 : startOffset);
   }
 
-  #write(request: WriteRequest, { wallMs }: Now): Answer<'write'> {
+  #write(request: WriteShareStateRequest, { wallMs }: CoordinatorTime): Answer<'write'> {
     const state = this.#stateOf(request);
     const { key, writer } = state;
     const { sequence, events, resultRetentionMs } = request;
@@ -338,18 +355,27 @@ export class ShareShard
     const lastDelayPage = Math.max(writer.lastDelayPage, ...request.pages.map(({ page }) => page));
     const deadLetters = request.deadLetters === undefined ? [] : [request.deadLetters];
     const records = [
-      windowRecord(state, request.window, wallMs),
-      recordOf(shareWriterRecord, key, { ...writer, sequence, deadLetters, lastDelayPage }),
-      ...request.pages.map((page) => pageRecord(writer.storeId, page)),
+      shareStateRecord(state, request.window, wallMs),
+      encodeCoordinatorRecord(shareWriterRecord, key, {
+        ...writer,
+        sequence,
+        deadLetters,
+        lastDelayPage,
+      }),
+      ...request.pages.map((page) => delayedJobsPageRecord(writer.storeId, page)),
       ...this.#notes.decide(writer.storeId, events, wallMs, resultRetentionMs),
     ];
-    if (request.claimants) records.push(claimantsRecord(key, request.claimants));
+    if (request.claimants) records.push(jobClaimantsRecord(key, request.claimants));
     return { response: null, records };
   }
 
-  #reset(group: string, starts: readonly PartitionStart[], now: Now): Answer<'reset'> {
+  #reset(
+    group: string,
+    starts: readonly SharePartitionStart[],
+    now: CoordinatorTime,
+  ): Answer<'reset'> {
     const records: CoordinatorRecord[] = [];
-    const notices: LowestOffset[] = [];
+    const notices: LowestCommittedOffset[] = [];
     for (const { topicId, partition, startOffset } of starts) {
       const id = { group, topicId, partition };
       this.#checkNotHeld(id, 'reset a queue');
@@ -357,7 +383,7 @@ export class ShareShard
       const { key, snapshot, writer } = this.#states.find(id) ?? fresh;
       const next = { ...snapshot, stateEpoch: snapshot.stateEpoch + 1 };
       records.push(snapshotRecord(key, next, emptyWindow(startOffset), now.wallMs));
-      records.push(recordOf(shareWriterRecord, key, fresh.writer));
+      records.push(encodeCoordinatorRecord(shareWriterRecord, key, fresh.writer));
       records.push(...this.#notes.carryFailures(writer.storeId, fresh.writer.storeId, startOffset));
       notices.push({ group, topic: this.#topicOf(id).name, partition, offset: startOffset });
     }
@@ -365,7 +391,7 @@ export class ShareShard
     return { response: null, records, notices };
   }
 
-  #newState(id: SharePartitionId, now: Now): ShareState {
+  #newState(id: SharePartitionId, now: CoordinatorTime): ShareState {
     const { group: groupId, topicId, partition } = id;
     if (this.#states.count >= SHARE_PARTITIONS_MAX && this.#states.find(id) === undefined) {
       const message = `the coordinator of share group "${groupId}" already stores ${SHARE_PARTITIONS_MAX} partitions: delete share groups that are not used`;
@@ -386,7 +412,7 @@ export class ShareShard
   }
 
   /** Returns the share partition's state. Throws if the calling leader was fenced. */
-  #stateOf(caller: StateWriter): ShareState {
+  #stateOf(caller: ShareStateWriter): ShareState {
     const state = this.#states.find(caller);
     if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
     if (
@@ -410,11 +436,11 @@ export class ShareShard
     return this.#deps.topics.byId(key.topicId) !== undefined;
   }
 
-  #startsIn(topics: ReadonlySet<string>): LowestOffset[] {
+  #startsIn(topics: ReadonlySet<string>): LowestCommittedOffset[] {
     return this.#states.all().flatMap((state) => {
       const { groupId: group, topicId, partition } = state.key;
       const topic = this.#deps.topics.byId(topicId)?.name ?? '';
-      const offset = startOffsetOf(state);
+      const offset = shareStateStartOffset(state);
       // If the queue has ever had delayed jobs, always report its start offset, so that retention
       // does not delete jobs before they are due.
       const hasDelayed = state.writer.lastDelayPage >= 0;
@@ -423,15 +449,15 @@ export class ShareShard
   }
 
   /** Yields tombstones for state that is no longer used. Each list must be written atomically. */
-  *#garbage(now: Now): Generator<readonly CoordinatorRecord[]> {
+  *#garbage(now: CoordinatorTime): Generator<readonly CoordinatorRecord[]> {
     const used = new Set<string>();
     for (const state of this.#states.all()) {
       const isHidden = this.#deps.topics.isHidden(state.key.topicId);
       if (this.#hasTopic(state) || isHidden) used.add(state.writer.storeId);
-      else yield tombstonesOf(state);
+      else yield shareStateTombstones(state);
     }
     for (const record of this.#states.unusedPages(used)) yield [record];
-    for (const record of this.#notes.unused(used, expiryMsOf(now))) yield [record];
+    for (const record of this.#notes.unused(used, expiryReferenceTimeMs(now))) yield [record];
   }
 }
 
@@ -441,7 +467,7 @@ function checkLeaderEpoch({ snapshot }: ShareState, leaderEpoch: number): void {
   throw new ApiError('FENCED_LEADER_EPOCH', message);
 }
 
-const emptyWindow = (startOffset: number): StoredWindow => ({
+const emptyWindow = (startOffset: number): StoredJobWindow => ({
   startOffset,
   endOffset: startOffset,
   ranges: [],
@@ -451,7 +477,7 @@ function idOf({ key: { groupId, topicId, partition } }: ShareState): SharePartit
   return { group: groupId, topicId, partition };
 }
 
-function startOf(state: ShareState): PartitionStart {
+function startOf(state: ShareState): SharePartitionStart {
   const { topicId, partition } = state.key;
-  return { topicId, partition, startOffset: startOffsetOf(state) };
+  return { topicId, partition, startOffset: shareStateStartOffset(state) };
 }

@@ -10,9 +10,9 @@
  * store id, and the records of the old one are deleted gradually.
  */
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  recordType,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  coordinatorRecordType,
 } from '@relevo/kafka-protocol/coordinator-record';
 import type { RecordKind } from '@relevo/kafka-protocol/coordinator-record';
 import {
@@ -26,14 +26,24 @@ import type { ShareSnapshotKey } from '@relevo/kafka-protocol/gen/share-snapshot
 import type { ShareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
 import type { ShareUpdateValue } from '@relevo/kafka-protocol/gen/share-update-value';
 import type { ShareWriterValue } from '@relevo/kafka-protocol/gen/share-writer-value';
-import { recordOf } from '../record-of.ts';
+import { encodeCoordinatorRecord } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import { PageTable, storedPage } from './page-table.ts';
-import type { Claimant, SharePartitionId, StoredPage, StoredWindow } from './share-calls.ts';
-import { batchesOf, changedBatches, isArchiving, windowOf } from './state-batches.ts';
+import { DelayedJobsPageTable, storedDelayedJobsPage } from './page-table.ts';
+import type {
+  JobClaimant,
+  SharePartitionId,
+  StoredDelayedJobsPage,
+  StoredJobWindow,
+} from './share-calls.ts';
+import {
+  shareStateBatchesOf,
+  changedShareStateBatches,
+  isAwaitingDeadLetter,
+  jobWindowFromStateBatches,
+} from './state-batches.ts';
 
 /** The types of the `__share_group_state` records that hold a share partition's state. */
-export const WINDOW_TYPES: readonly number[] = [
+export const SHARE_STATE_RECORD_TYPES: readonly number[] = [
   shareSnapshotRecord,
   shareUpdateRecord,
   shareWriterRecord,
@@ -46,7 +56,7 @@ interface Parts {
   snapshot?: ShareSnapshotValue | undefined;
   update?: ShareUpdateValue | undefined;
   writer?: ShareWriterValue | undefined;
-  claimants?: readonly Claimant[] | undefined;
+  claimants?: readonly JobClaimant[] | undefined;
 }
 
 export interface ShareState extends Readonly<Parts> {
@@ -58,8 +68,8 @@ const NO_BYTES = new Uint8Array(0);
 
 export class ShareStates {
   readonly #groups = new Map<string, Map<string, Parts>>();
-  readonly #pages = new Map<string, PageTable>();
-  readonly #delays = new Map<string, PageTable>();
+  readonly #pages = new Map<string, DelayedJobsPageTable>();
+  readonly #delays = new Map<string, DelayedJobsPageTable>();
   #count = 0;
   /** The number of claimants in all share partitions. */
   claimantCount = 0;
@@ -92,38 +102,47 @@ export class ShareStates {
     );
   }
 
-  pagesOf({ writer }: { readonly writer: { readonly storeId: string } }): PageTable {
-    return this.#pages.get(writer.storeId) ?? new PageTable();
+  pagesOf({ writer }: { readonly writer: { readonly storeId: string } }): DelayedJobsPageTable {
+    return this.#pages.get(writer.storeId) ?? new DelayedJobsPageTable();
   }
 
-  pageOf(state: { readonly writer: { readonly storeId: string } }, page: number): StoredPage {
-    const delays = this.#delays.get(state.writer.storeId) ?? new PageTable();
-    return storedPage(page, this.pagesOf(state), delays);
+  pageOf(
+    state: { readonly writer: { readonly storeId: string } },
+    page: number,
+  ): StoredDelayedJobsPage {
+    const delays = this.#delays.get(state.writer.storeId) ?? new DelayedJobsPageTable();
+    return storedDelayedJobsPage(page, this.pagesOf(state), delays);
   }
 
   /** Yields tombstones for stored delayed jobs that no share partition refers to any more, as after a reset. */
   *unusedPages(usedStores: ReadonlySet<string>): Generator<CoordinatorRecord> {
     for (const [storeId, pages] of this.#pages) {
       if (usedStores.has(storeId)) continue;
-      for (const page of pages.numbers()) yield recordOf(shareDelayPageRecord, { storeId, page });
+      for (const page of pages.numbers())
+        yield encodeCoordinatorRecord(shareDelayPageRecord, { storeId, page });
     }
   }
 
   replay(record: CoordinatorRecord): void {
-    const type = recordType(record.key);
+    const type = coordinatorRecordType(record.key);
     if (type === shareSnapshotRecord.type) {
-      this.#set(record, { snapshot: valueIn(shareSnapshotRecord, record), update: undefined });
+      this.#set(record, {
+        snapshot: decodeShareRecordValue(shareSnapshotRecord, record),
+        update: undefined,
+      });
     } else if (type === shareUpdateRecord.type) {
-      this.#set(record, { update: valueIn(shareUpdateRecord, record) });
+      this.#set(record, { update: decodeShareRecordValue(shareUpdateRecord, record) });
     } else if (type === shareWriterRecord.type) {
-      this.#set(record, { writer: valueIn(shareWriterRecord, record) });
+      this.#set(record, { writer: decodeShareRecordValue(shareWriterRecord, record) });
     } else if (type === shareClaimantsRecord.type) {
-      this.#set(record, { claimants: valueIn(shareClaimantsRecord, record)?.claimants });
+      this.#set(record, {
+        claimants: decodeShareRecordValue(shareClaimantsRecord, record)?.claimants,
+      });
     } else if (type === shareDelayPageRecord.type) this.#replayPage(record);
   }
 
   #set(record: CoordinatorRecord, change: Omit<Parts, 'key'>): void {
-    const key = decodeRecordKey(shareSnapshotRecord, record.key);
+    const key = decodeCoordinatorRecordKey(shareSnapshotRecord, record.key);
     const name = `${key.topicId}:${key.partition}`;
     const group = this.#groups.get(key.groupId) ?? new Map<string, Parts>();
     const parts: Parts = group.get(name) ?? { key };
@@ -140,10 +159,10 @@ export class ShareStates {
   }
 
   #replayPage(record: CoordinatorRecord): void {
-    const { storeId, page } = decodeRecordKey(shareDelayPageRecord, record.key);
-    const value = valueIn(shareDelayPageRecord, record);
-    const set = (tables: Map<string, PageTable>, bytes: Uint8Array = NO_BYTES): void => {
-      const table = tables.get(storeId) ?? new PageTable();
+    const { storeId, page } = decodeCoordinatorRecordKey(shareDelayPageRecord, record.key);
+    const value = decodeShareRecordValue(shareDelayPageRecord, record);
+    const set = (tables: Map<string, DelayedJobsPageTable>, bytes: Uint8Array = NO_BYTES): void => {
+      const table = tables.get(storeId) ?? new DelayedJobsPageTable();
       table.set(page, bytes);
       if (table.size === 0) tables.delete(storeId);
       else tables.set(storeId, table);
@@ -156,80 +175,88 @@ export class ShareStates {
 const isWhole = (parts: Parts): parts is ShareState =>
   parts.snapshot !== undefined && parts.writer !== undefined;
 
-export const startOffsetOf = ({ snapshot, update }: ShareState): number =>
+export const shareStateStartOffset = ({ snapshot, update }: ShareState): number =>
   (update ?? snapshot).startOffset;
 
-export const storedWindow = (state: ShareState): StoredWindow =>
-  windowOf(startOffsetOf(state), state.snapshot.stateBatches, state.update?.stateBatches ?? []);
+export const storedJobWindowOf = (state: ShareState): StoredJobWindow =>
+  jobWindowFromStateBatches(
+    shareStateStartOffset(state),
+    state.snapshot.stateBatches,
+    state.update?.stateBatches ?? [],
+  );
 
 export function hasDeadLetters(state: ShareState): boolean {
-  if (state.update?.stateBatches.some(isArchiving) === true) return true;
+  if (state.update?.stateBatches.some(isAwaitingDeadLetter) === true) return true;
   // The snapshot may list jobs as waiting for the dead-letter topic (`archiving`) that a later
   // update has finished. So also check the two combined.
   return (
-    state.snapshot.stateBatches.some(isArchiving) &&
-    storedWindow(state).ranges.some((range) => range.state === 'archiving')
+    state.snapshot.stateBatches.some(isAwaitingDeadLetter) &&
+    storedJobWindowOf(state).ranges.some((range) => range.state === 'archiving')
   );
 }
 
-export const valueIn = <Key, Value>(
+export const decodeShareRecordValue = <Key, Value>(
   kind: RecordKind<Key, Value>,
   { value }: CoordinatorRecord,
-): Value | undefined => (value === null ? undefined : decodeRecordValue(kind, value));
+): Value | undefined => (value === null ? undefined : decodeCoordinatorRecordValue(kind, value));
 
 /** Returns the ShareSnapshot record that follows the snapshot `before`, with the same state and leader epochs. */
 export function snapshotRecord(
   key: ShareSnapshotKey,
   before: ShareSnapshotValue,
-  window: StoredWindow,
+  window: StoredJobWindow,
   wallMs: number,
 ): CoordinatorRecord {
-  return recordOf(shareSnapshotRecord, key, {
+  return encodeCoordinatorRecord(shareSnapshotRecord, key, {
     ...before,
     snapshotEpoch: (before.snapshotEpoch + 1) % EPOCH_COUNT,
     startOffset: window.startOffset,
     writeTimestamp: wallMs,
-    stateBatches: batchesOf(window),
+    stateBatches: shareStateBatchesOf(window),
   });
 }
 
 /** Encodes a share partition's state as a ShareUpdate, or as a full ShareSnapshot if that is not much larger. */
-export function windowRecord(
+export function shareStateRecord(
   { key, snapshot }: ShareState,
-  window: StoredWindow,
+  window: StoredJobWindow,
   wallMs: number,
 ): CoordinatorRecord {
-  const batches = batchesOf(window);
-  const stateBatches = changedBatches(snapshot.stateBatches, batches);
+  const batches = shareStateBatchesOf(window);
+  const stateBatches = changedShareStateBatches(snapshot.stateBatches, batches);
   const hasShrunk = window.endOffset <= (snapshot.stateBatches.at(-1)?.lastOffset ?? -1);
   if (hasShrunk || 2 * stateBatches.length > batches.length)
     return snapshotRecord(key, snapshot, window, wallMs);
-  return recordOf(shareUpdateRecord, key, {
+  return encodeCoordinatorRecord(shareUpdateRecord, key, {
     ...snapshot,
     startOffset: window.startOffset,
     stateBatches,
   });
 }
 
-export const pageRecord = (
+export const delayedJobsPageRecord = (
   storeId: string,
-  { page, jobs, delays }: StoredPage,
+  { page, jobs, delays }: StoredDelayedJobsPage,
 ): CoordinatorRecord =>
-  recordOf(
+  encodeCoordinatorRecord(
     shareDelayPageRecord,
     { storeId, page },
     jobs.length === 0 ? undefined : { jobs, delays: delays ?? NO_BYTES },
   );
 
-export const claimantsRecord = (
+export const jobClaimantsRecord = (
   key: ShareSnapshotKey,
-  claimants: readonly Claimant[],
+  claimants: readonly JobClaimant[],
 ): CoordinatorRecord =>
-  recordOf(shareClaimantsRecord, key, claimants.length === 0 ? undefined : { claimants });
+  encodeCoordinatorRecord(
+    shareClaimantsRecord,
+    key,
+    claimants.length === 0 ? undefined : { claimants },
+  );
 
-export const tombstonesOf = ({ key, claimants }: ShareState): CoordinatorRecord[] => [
-  ...(claimants ? [claimantsRecord(key, [])] : []),
-  recordOf(shareSnapshotRecord, key),
-  recordOf(shareUpdateRecord, key),
-  recordOf(shareWriterRecord, key),
+export const shareStateTombstones = ({ key, claimants }: ShareState): CoordinatorRecord[] => [
+  ...(claimants ? [jobClaimantsRecord(key, [])] : []),
+  encodeCoordinatorRecord(shareSnapshotRecord, key),
+  encodeCoordinatorRecord(shareUpdateRecord, key),
+  encodeCoordinatorRecord(shareWriterRecord, key),
 ];

@@ -6,11 +6,11 @@
  * slow delays only its own key, as its user has asked for, so that is no stall. Neither is a busy
  * key that fills the room but moves on.
  */
-import type { Now } from '../shard.ts';
+import type { CoordinatorTime } from '../shard.ts';
 import { hasFreeJob } from './job-choice.ts';
-import { firstUnknownKey, nextAdmissionMs, needsMoreJobs } from './job-intake.ts';
-import { sizeOf } from './offset-ranges.ts';
-import type { ShareRules } from './share-rules.ts';
+import { firstOffsetWithUnreadKey, nextDelayedJobDueMs, needsMoreJobs } from './job-intake.ts';
+import { offsetRangeSize } from './offset-ranges.ts';
+import type { ShareDeliveryRules } from './share-rules.ts';
 import type { ShareStall } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
@@ -25,13 +25,17 @@ const GAP_MS = 3 * LOOK_EVERY_MS;
 
 type Blocker = Omit<ShareStall, 'forMs'>;
 
-export class StallWatch {
+export class QueueStallWatch {
   stall: ShareStall | undefined;
   #lookedMs = -Infinity;
   #last: { readonly offset: number; readonly sinceMs: number; readonly seenMs: number } | undefined;
 
   /** Brings `stall` up to date, unless that was done a moment ago. */
-  refresh(jobs: UnfinishedJobs, rules: ShareRules, { monotonicMs: nowMs, wallMs }: Now): void {
+  refresh(
+    jobs: UnfinishedJobs,
+    rules: ShareDeliveryRules,
+    { monotonicMs: nowMs, wallMs }: CoordinatorTime,
+  ): void {
     if (nowMs - this.#lookedMs < LOOK_EVERY_MS) return;
     this.#lookedMs = nowMs;
     this.stall = undefined;
@@ -48,10 +52,11 @@ export class StallWatch {
 }
 
 /** Whether the leader has no job to hand out, and no room for further ones from the log or for those that are due. */
-function isStarved(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number): boolean {
-  const isDueKeptOut = jobs.delayed.nextDueMs <= wallMs && nextAdmissionMs(jobs, rules) > wallMs;
+function isStarved(jobs: UnfinishedJobs, rules: ShareDeliveryRules, wallMs: number): boolean {
+  const isDueKeptOut =
+    jobs.delayed.nextDueMs <= wallMs && nextDelayedJobDueMs(jobs, rules) > wallMs;
   if (needsMoreJobs(jobs, true) && !isDueKeptOut) return false;
-  return firstUnknownKey(jobs, rules) === undefined && !hasFreeJob(jobs, rules);
+  return firstOffsetWithUnreadKey(jobs, rules) === undefined && !hasFreeJob(jobs, rules);
 }
 
 /** Returns the job with the most others behind it. */
@@ -60,7 +65,7 @@ function blockerIn({ window, delayed }: UnfinishedJobs): Blocker | undefined {
   let [key, waiting] = [0, 0];
   for (const range of window.ranges) {
     if (range.state !== 'available') continue;
-    const count = (counts.get(range.key) ?? 0) + sizeOf(range);
+    const count = (counts.get(range.key) ?? 0) + offsetRangeSize(range);
     counts.set(range.key, count);
     if (count > waiting) [key, waiting] = [range.key, count];
   }

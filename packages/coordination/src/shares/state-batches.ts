@@ -3,11 +3,15 @@
  * jobs appear as acknowledged in that format, and are stored in separate records.
  */
 import type { StateBatch } from '@relevo/kafka-protocol/gen/share-snapshot-value';
-import { appendRange, firstIndexWhere } from './offset-ranges.ts';
-import type { RangeState, StoredRange, StoredWindow } from './share-calls.ts';
+import { appendOffsetRange, firstIndexWhere } from './offset-ranges.ts';
+import type { JobRangeState, StoredJobRange, StoredJobWindow } from './share-calls.ts';
 
-const NUMBERS: Readonly<Record<RangeState, number>> = { available: 0, acquired: 1, archiving: 3 };
-const STATES: readonly (RangeState | undefined)[] = [
+const NUMBERS: Readonly<Record<JobRangeState, number>> = {
+  available: 0,
+  acquired: 1,
+  archiving: 3,
+};
+const STATES: readonly (JobRangeState | undefined)[] = [
   'available',
   'acquired',
   undefined,
@@ -17,7 +21,11 @@ const ACKNOWLEDGED = 2;
 /** A flag in a state batch's `deliveryState` for delayed jobs that have become due. Kafka does not use this bit. */
 const DUE_BIT = 0x40;
 
-export function batchesOf({ startOffset, endOffset, ranges }: StoredWindow): StateBatch[] {
+export function shareStateBatchesOf({
+  startOffset,
+  endOffset,
+  ranges,
+}: StoredJobWindow): StateBatch[] {
   const batches: StateBatch[] = [];
   let next = startOffset;
   const finishedUpTo = (end: number): void => {
@@ -40,7 +48,7 @@ export function batchesOf({ startOffset, endOffset, ranges }: StoredWindow): Sta
 }
 
 /** Returns the state batches that differ from the snapshot. */
-export function changedBatches(
+export function changedShareStateBatches(
   snapshot: readonly StateBatch[],
   batches: readonly StateBatch[],
 ): StateBatch[] {
@@ -52,11 +60,11 @@ export function changedBatches(
 }
 
 /** Rebuilds a share partition's state by applying a ShareUpdate record's offset ranges over a ShareSnapshot's. */
-export function windowOf(
+export function jobWindowFromStateBatches(
   startOffset: number,
   snapshot: readonly StateBatch[],
   update: readonly StateBatch[],
-): StoredWindow {
+): StoredJobWindow {
   const batches: StateBatch[] = [];
   let next = startOffset;
   for (;;) {
@@ -66,10 +74,10 @@ export function windowOf(
     if (batch === undefined) break;
     const lastOffset =
       batch === newer ? batch.lastOffset : Math.min(batch.lastOffset, newerFrom - 1);
-    appendRange(batches, { ...batch, firstOffset: next, lastOffset }, areAlike);
+    appendOffsetRange(batches, { ...batch, firstOffset: next, lastOffset }, areAlike);
     next = lastOffset + 1;
   }
-  const ranges = batches.flatMap(({ deliveryState, ...range }): StoredRange[] => {
+  const ranges = batches.flatMap(({ deliveryState, ...range }): StoredJobRange[] => {
     const state = STATES[deliveryState & ~DUE_BIT];
     const isDue = (deliveryState & DUE_BIT) === 0 ? undefined : true;
     return state === undefined ? [] : [{ ...range, state, isDue }];
@@ -77,7 +85,7 @@ export function windowOf(
   return { startOffset, endOffset: next, ranges };
 }
 
-export const isArchiving = ({ deliveryState }: StateBatch): boolean =>
+export const isAwaitingDeadLetter = ({ deliveryState }: StateBatch): boolean =>
   deliveryState === NUMBERS.archiving;
 
 const indexAt = (batches: readonly StateBatch[], offset: number): number =>

@@ -1,9 +1,9 @@
 /** A leader's view of a share partition's unfinished jobs, and the changes that it has yet to persist. */
-import { Claimants } from './claimants.ts';
+import { JobClaimants } from './claimants.ts';
 import { DelayedJobs } from './delayed-jobs.ts';
 import { JobWindow } from './job-window.ts';
-import { firstIndexWhere, offsetsOf, sizeOf } from './offset-ranges.ts';
-import type { DeadLetterBatch, JobEvent, StateChange } from './share-calls.ts';
+import { firstIndexWhere, offsetsInRange, offsetRangeSize } from './offset-ranges.ts';
+import type { DeadLetterBatch, JobEvent, ShareStateChange } from './share-calls.ts';
 import type { AcquiredRange, JobStatus } from './share-types.ts';
 
 /** The target size of one write to the share coordinator. Further changes go into the next write. */
@@ -17,13 +17,13 @@ const FAILED_EVENT_BYTES = 2_048;
 export class UnfinishedJobs {
   readonly window: JobWindow = new JobWindow();
   readonly delayed: DelayedJobs = new DelayedJobs();
-  readonly claimants: Claimants = new Claimants(this.window, () => this.changed());
+  readonly claimants: JobClaimants = new JobClaimants(this.window, () => this.changed());
   /** The sorted offsets of cancelled jobs that still run, or that were not read from the log yet. */
   cancelled: number[] = [];
   /** The first offset that the share partition has not yet read from the log. */
   endOffset = 0;
   deadLetters: DeadLetterBatch | undefined;
-  readonly #sealed: StateChange[] = [];
+  readonly #sealed: ShareStateChange[] = [];
   #events: JobEvent[] = [];
   #eventBytes = 0;
   #isChanged = false;
@@ -41,9 +41,10 @@ export class UnfinishedJobs {
   /** Queues an event, such as an error or a result, for each job in `range`, to be sent to the share coordinator. */
   report(type: JobEvent['type'], range: AcquiredRange, data?: Uint8Array): void {
     const { deliveryCount } = range;
-    for (const offset of offsetsOf(range)) this.#events.push({ type, offset, deliveryCount, data });
+    for (const offset of offsetsInRange(range))
+      this.#events.push({ type, offset, deliveryCount, data });
     const bytes = type === 'failed' ? FAILED_EVENT_BYTES : EVENT_BYTES + (data?.length ?? 0);
-    this.#eventBytes += sizeOf(range) * bytes;
+    this.#eventBytes += offsetRangeSize(range) * bytes;
   }
 
   /** Queues the news that a job is cancelled. Undefined takes an earlier cancellation back. */
@@ -64,7 +65,7 @@ export class UnfinishedJobs {
   }
 
   /** Returns the next change to send to the share coordinator, if any. Send changes in the order returned. */
-  takeChange(): StateChange | undefined {
+  takeChange(): ShareStateChange | undefined {
     return this.#sealed.shift() ?? (this.#isChanged ? this.#seal() : undefined);
   }
 
@@ -74,7 +75,7 @@ export class UnfinishedJobs {
     for (const range of this.window.isolate({ firstOffset: from, lastOffset: to - 1 })) {
       if (range.state === 'acquired' && range.member !== undefined) continue;
       this.window.remove(range);
-      dropped += sizeOf(range);
+      dropped += offsetRangeSize(range);
       this.changed();
     }
     for (;;) {
@@ -134,7 +135,7 @@ export class UnfinishedJobs {
       if (delayed.push(offset) >= limit) break;
     }
     const others = [...this.window.ranges, unseen]
-      .flatMap(offsetsOf)
+      .flatMap(offsetsInRange)
       .filter((offset) => offset >= from && (offset < this.endOffset || !this.isCancelled(offset)));
     return [...delayed, ...others]
       .filter(
@@ -144,7 +145,7 @@ export class UnfinishedJobs {
       .slice(0, limit);
   }
 
-  #seal(): StateChange {
+  #seal(): ShareStateChange {
     const { startOffset, endOffset, deadLetters } = this;
     const events = this.#events;
     this.#events = [];

@@ -15,7 +15,7 @@ interface OfTransaction {
 }
 
 /** The transactional id, producer id and epoch that a request claims to have. */
-export interface ClaimedProducer extends OfTransaction, ProducerIdentity {}
+export interface ClaimedProducerIdentity extends OfTransaction, ProducerIdentity {}
 
 export interface InitProducer extends OfTransaction {
   readonly timeoutMs: number;
@@ -25,7 +25,7 @@ export interface InitProducer extends OfTransaction {
   readonly spareProducerId: number;
 }
 
-export interface AddPartitions extends ClaimedProducer {
+export interface AddTransactionPartitions extends ClaimedProducerIdentity {
   readonly partitions: readonly { readonly topicId: string; readonly partition: number }[];
   /** If true, nothing is added, and the call fails unless the transaction already has all the partitions. */
   readonly verifyOnly: boolean;
@@ -33,7 +33,7 @@ export interface AddPartitions extends ClaimedProducer {
   readonly version: 1 | 2;
 }
 
-export interface EndTransaction extends ClaimedProducer {
+export interface EndTransaction extends ClaimedProducerIdentity {
   readonly result: TransactionResult;
   readonly version: 1 | 2;
   /** A new producer id to switch to if the producer's epoch has reached its maximum; otherwise -1. */
@@ -50,7 +50,7 @@ export interface TransactionFilter {
   readonly withTopics?: boolean;
 }
 
-export interface TransactionDescription extends ClaimedProducer {
+export interface TransactionDescription extends ClaimedProducerIdentity {
   readonly state: TransactionState;
   readonly timeoutMs: number;
   readonly startedMs: number;
@@ -66,7 +66,7 @@ export interface TransactionCounts {
 }
 
 /** The coordinator's request that its broker write a transaction's markers. It is repeated until confirmed. */
-export interface WriteMarkersRequest extends ClaimedProducer {
+export interface WriteMarkersRequest extends ClaimedProducerIdentity {
   /** Identifies this request to write a transaction's markers. Retries have the same id. */
   readonly orderId: number;
   readonly result: TransactionResult;
@@ -78,7 +78,7 @@ export interface WriteMarkersRequest extends ClaimedProducer {
 
 export interface TransactionCalls {
   initProducer: [InitProducer, ProducerIdentity];
-  addPartitions: [AddPartitions, undefined];
+  addPartitions: [AddTransactionPartitions, undefined];
   /** Commits or aborts a transaction. Returns the producer id and epoch to use for the next one. */
   endTransaction: [EndTransaction, ProducerIdentity];
   /**

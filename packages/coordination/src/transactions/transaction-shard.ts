@@ -7,22 +7,26 @@
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
-import type { StateSizes } from '@relevo/base/state-budgets';
-import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
+import type { StateHeapBytesByKind } from '@relevo/base/state-budgets';
+import { expiryReferenceTimeMs, EMPTY_COORDINATOR_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
-  Decision,
-  CreatedState,
-  Now,
-  Reply,
-  Shard,
+  CoordinatorDecision,
+  CreatedCoordinatorState,
+  CoordinatorTime,
+  CoordinatorReply,
+  CoordinatorStateShard,
 } from '../shard.ts';
-import { isOpen, isPrepared, isValidIdentity } from './transaction.ts';
+import {
+  isTransactionOpen,
+  isTransactionPrepared,
+  isValidProducerIdentity,
+} from './transaction.ts';
 import type { TopicPartitions, Transaction } from './transaction.ts';
 import { checkTransactionalId } from './transaction-calls.ts';
 import type {
-  AddPartitions,
+  AddTransactionPartitions,
   InitProducer,
   WriteMarkersRequest,
   TransactionDescription,
@@ -36,15 +40,15 @@ import {
 } from './transaction-descriptions.ts';
 import { TransactionTable } from './transaction-table.ts';
 import {
-  abort,
-  addPartitions,
-  complete,
-  fencePermanently,
+  abortOngoingTransaction,
+  addPartitionsToTransaction,
+  completePreparedTransaction,
+  fenceProducerPermanently,
   endTransaction,
   initProducer,
 } from './transitions.ts';
-import type { Step } from './transitions.ts';
-import { WaitingCalls } from './waiting-calls.ts';
+import type { TransactionTransition } from './transitions.ts';
+import { WaitingTransactionCalls } from './waiting-calls.ts';
 
 /** How often the coordinator repeats its request to write a transaction's markers, in case it was lost. */
 const REORDER_MS = 1_000;
@@ -78,7 +82,7 @@ export interface TransactionShardDeps {
   readonly mayHaveLostRecords?: (open: Transaction) => boolean;
 }
 
-type Decided = Decision<TransactionResponse, WriteMarkersRequest>;
+type Decided = CoordinatorDecision<TransactionResponse, WriteMarkersRequest>;
 type CallOfId = Exclude<
   TransactionRequest,
   { kind: 'listTransactions' | 'countTransactions' | 'markersWritten' }
@@ -87,7 +91,7 @@ type CallOfId = Exclude<
 /** Collects the output of one request or timer event: log records, replies, and requests to write markers. */
 class Draft implements Decided {
   readonly records: CoordinatorRecord[] = [];
-  readonly replies: Reply<TransactionResponse>[] = [];
+  readonly replies: CoordinatorReply<TransactionResponse>[] = [];
   readonly notices: WriteMarkersRequest[] = [];
   bytes = 0;
 
@@ -107,7 +111,7 @@ class Draft implements Decided {
   }
 }
 
-export class TransactionShard implements Shard<
+export class TransactionShard implements CoordinatorStateShard<
   TransactionRequest,
   TransactionResponse,
   WriteMarkersRequest
@@ -115,7 +119,7 @@ export class TransactionShard implements Shard<
   readonly #settings: TransactionSettings;
   readonly #deps: TransactionShardDeps;
   readonly #table = new TransactionTable();
-  readonly #waiting = new WaitingCalls<CallOfId>();
+  readonly #waiting = new WaitingTransactionCalls<CallOfId>();
   /** The progress of the markers of each prepared transaction, by transactional id. */
   readonly #markers = new Map<string, { readonly orderId: number; isWritten: boolean }>();
   /**
@@ -134,11 +138,11 @@ export class TransactionShard implements Shard<
     this.#deps = deps;
   }
 
-  sizes(): StateSizes {
+  sizes(): StateHeapBytesByKind {
     return { transactional_ids: this.#table.bytes };
   }
 
-  createdState({ kind, request }: TransactionRequest): CreatedState | undefined {
+  createdState({ kind, request }: TransactionRequest): CreatedCoordinatorState | undefined {
     const isNew = kind === 'initProducer' && !this.#table.all.has(request.transactionalId);
     return isNew ? { kinds: ['transactional_ids'] } : undefined;
   }
@@ -147,7 +151,7 @@ export class TransactionShard implements Shard<
     this.#table.replay(record);
   }
 
-  loaded(now: Now): Decided {
+  loaded(now: CoordinatorTime): Decided {
     const draft = new Draft();
     for (const id of this.#table.all.keys()) {
       const known = this.#table.get(id);
@@ -157,7 +161,7 @@ export class TransactionShard implements Shard<
     return draft;
   }
 
-  handle(asked: TransactionRequest, call: CallId, now: Now): Decided {
+  handle(asked: TransactionRequest, call: CallId, now: CoordinatorTime): Decided {
     const draft = new Draft();
     try {
       if (asked.kind === 'listTransactions') {
@@ -188,7 +192,7 @@ export class TransactionShard implements Shard<
 
   /** Does nothing: transactions keep listing a deleted topic, and the sender of their markers skips it. */
   topicsChanged(): Decided {
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   nextDeadlineMs(): number | undefined {
@@ -199,7 +203,7 @@ export class TransactionShard implements Shard<
     return nextMs === Infinity ? undefined : nextMs;
   }
 
-  tick(now: Now): Decided {
+  tick(now: CoordinatorTime): Decided {
     const draft = new Draft();
     this.#refuseOverdue(draft, now);
     let left = TICK_DEADLINES_MAX;
@@ -216,14 +220,14 @@ export class TransactionShard implements Shard<
     };
     eachDue(this.#deadlines.timeout, (id, known) => {
       if (known.state === 'Ongoing')
-        this.#change(draft, id, abort(known, 'timeout', now.wallMs), now);
+        this.#change(draft, id, abortOngoingTransaction(known, 'timeout', now.wallMs), now);
     });
     eachDue(this.#deadlines.complete, (id) => this.#advance(draft, id, [], now));
     eachDue(this.#deadlines.reorder, (id, known) => {
-      if (isPrepared(known)) this.#orderMarkers(draft, id, known, now);
+      if (isTransactionPrepared(known)) this.#orderMarkers(draft, id, known, now);
     });
     eachDue(this.#deadlines.expiry, (id, known) => {
-      if (!isOpen(known)) draft.write(this.#table.recordsFor(id, undefined));
+      if (!isTransactionOpen(known)) draft.write(this.#table.recordsFor(id, undefined));
     });
     return draft;
   }
@@ -235,12 +239,16 @@ export class TransactionShard implements Shard<
     draft: Draft,
     id: string,
     calls: readonly { readonly call: CallId; readonly asked: CallOfId }[],
-    now: Now,
+    now: CoordinatorTime,
   ): void {
     let known = this.#table.get(id);
-    if (known !== undefined && isPrepared(known) && this.#markers.get(id)?.isWritten === true) {
+    if (
+      known !== undefined &&
+      isTransactionPrepared(known) &&
+      this.#markers.get(id)?.isWritten === true
+    ) {
       this.#markers.delete(id);
-      known = complete(known, now.wallMs);
+      known = completePreparedTransaction(known, now.wallMs);
       this.#change(draft, id, known, now);
     }
     const before = known;
@@ -248,7 +256,7 @@ export class TransactionShard implements Shard<
       ({ asked }) => asked.kind === 'endTransaction' && asked.request.result === 'commit',
     );
     if (commits && known?.state === 'Ongoing' && this.#deps.mayHaveLostRecords?.(known) === true)
-      known = abort(known, 'operator', now.wallMs);
+      known = abortOngoingTransaction(known, 'operator', now.wallMs);
     for (const { call, asked } of calls) {
       try {
         const { next, answer } = this.#step(known, asked, now.wallMs);
@@ -270,7 +278,7 @@ export class TransactionShard implements Shard<
     known: Transaction | undefined,
     { kind, request }: CallOfId,
     wallMs: number,
-  ): Step<TransactionResponse> {
+  ): TransactionTransition<TransactionResponse> {
     const id = request.transactionalId;
     if (kind === 'initProducer') {
       this.#checkInit(request, known === undefined);
@@ -283,7 +291,7 @@ export class TransactionShard implements Shard<
         : new ApiError('TRANSACTIONAL_ID_NOT_FOUND', `${what}: see \`relevo transaction list\``);
     }
     if (kind === 'addPartitions')
-      return addPartitions(known, request, this.#named(request), wallMs);
+      return addPartitionsToTransaction(known, request, this.#named(request), wallMs);
     if (kind === 'endTransaction') return endTransaction(known, request, wallMs);
     if (kind === 'describeTransaction' || known.state === 'PrepareAbort') {
       return { next: known, answer: this.#shown(describeTransaction(id, known)) };
@@ -293,7 +301,9 @@ export class TransactionShard implements Shard<
       throw new ApiError('INVALID_TXN_STATE', message);
     }
     const next =
-      request.isCut === true ? fencePermanently(known, wallMs) : abort(known, 'operator', wallMs);
+      request.isCut === true
+        ? fenceProducerPermanently(known, wallMs)
+        : abortOngoingTransaction(known, 'operator', wallMs);
     return { next, answer: this.#shown(describeTransaction(id, next)) };
   }
 
@@ -308,7 +318,7 @@ export class TransactionShard implements Shard<
       const message = `the transaction timeout of "${transactionalId}" is ${timeoutMs} ms: use 1 to ${timeoutMaxMs} (transaction.max.timeout.ms)`;
       throw new ApiError('INVALID_TRANSACTION_TIMEOUT', message);
     }
-    if (current !== undefined && !isValidIdentity(current)) {
+    if (current !== undefined && !isValidProducerIdentity(current)) {
       const message = `producer id ${current.producerId} with epoch ${current.producerEpoch} is invalid: send both as the coordinator gave them, or neither`;
       throw new ApiError('INVALID_REQUEST', message);
     }
@@ -322,7 +332,7 @@ export class TransactionShard implements Shard<
    * Resolves the request's topic ids to names, and throws for an unknown partition. So a topic that
    * is unknown later, when the transaction's markers are written, must have been deleted.
    */
-  #named({ transactionalId, partitions }: AddPartitions): readonly TopicPartitions[] {
+  #named({ transactionalId, partitions }: AddTransactionPartitions): readonly TopicPartitions[] {
     return partitions.map(({ topicId, partition }) => {
       const topic = this.#deps.topicOf(topicId, partition);
       if (topic !== undefined) return { topic, partitions: [partition] };
@@ -331,7 +341,7 @@ export class TransactionShard implements Shard<
     });
   }
 
-  #refuseOverdue(draft: Draft, now: Now): void {
+  #refuseOverdue(draft: Draft, now: CoordinatorTime): void {
     for (let oldest = this.#waiting.oldest; oldest !== undefined; oldest = this.#waiting.oldest) {
       if (oldest.untilMs > now.monotonicMs) return;
       this.#waiting.delete(oldest.call);
@@ -342,20 +352,20 @@ export class TransactionShard implements Shard<
 
   // --------------------------------------------------------------------------- states and markers
 
-  #change(draft: Draft, id: string, next: Transaction, now: Now): void {
+  #change(draft: Draft, id: string, next: Transaction, now: CoordinatorTime): void {
     draft.write(this.#table.recordsFor(id, next));
     this.#entered(draft, id, next, now);
   }
 
   /** Starts what a transaction's new state needs: its markers, its timeout, or the expiry of its id. */
-  #entered(draft: Draft, id: string, known: Transaction, now: Now): void {
-    if (isPrepared(known)) {
+  #entered(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
+    if (isTransactionPrepared(known)) {
       this.#markers.set(id, { orderId: this.#deps.newOrderId(), isWritten: false });
       this.#orderMarkers(draft, id, known, now);
     } else if (known.state === 'Ongoing') {
       this.#deadlines.timeout.set(id, deadlineMs(known.startedMs, known.timeoutMs, now));
     } else {
-      const aged = { ...now, wallMs: expiryMsOf(now) };
+      const aged = { ...now, wallMs: expiryReferenceTimeMs(now) };
       this.#deadlines.expiry.set(
         id,
         deadlineMs(known.updatedMs, this.#settings.idExpirationMs, aged),
@@ -363,7 +373,7 @@ export class TransactionShard implements Shard<
     }
   }
 
-  #orderMarkers(draft: Draft, id: string, known: Transaction, now: Now): void {
+  #orderMarkers(draft: Draft, id: string, known: Transaction, now: CoordinatorTime): void {
     const markers = this.#markers.get(id);
     if (markers === undefined || markers.isWritten) return;
     draft.notices.push({
@@ -379,7 +389,7 @@ export class TransactionShard implements Shard<
     this.#deadlines.reorder.set(id, now.monotonicMs + REORDER_MS);
   }
 
-  #markersWritten(draft: Draft, id: string, orderId: number, now: Now): void {
+  #markersWritten(draft: Draft, id: string, orderId: number, now: CoordinatorTime): void {
     const markers = this.#markers.get(id);
     if (markers?.orderId !== orderId) return;
     markers.isWritten = true;
@@ -390,7 +400,7 @@ export class TransactionShard implements Shard<
 }
 
 /** Converts the wall-clock deadline `sinceWallMs + durationMs` to the monotonic clock. */
-function deadlineMs(sinceWallMs: number, durationMs: number, now: Now): number {
+function deadlineMs(sinceWallMs: number, durationMs: number, now: CoordinatorTime): number {
   const passedMs = Math.max(0, now.wallMs - sinceWallMs);
   return now.monotonicMs + Math.max(0, durationMs - passedMs);
 }

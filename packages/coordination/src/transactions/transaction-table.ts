@@ -3,19 +3,19 @@
  * Relevo-specific record adds each producer's previous id and epoch, so these survive a failover.
  */
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  encodeRecordKey,
-  encodeRecordValue,
-  recordType,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  encodeCoordinatorRecordKey,
+  encodeCoordinatorRecordValue,
+  coordinatorRecordType,
 } from '@relevo/kafka-protocol/coordinator-record';
 import {
   formerProducerRecord,
   transactionLogRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import type { CoordinatorRecord } from '../shard.ts';
-import { BUMP_CAUSES, TRANSACTION_STATES, isOpen } from './transaction.ts';
-import type { FormerIdentity, Transaction } from './transaction.ts';
+import { EPOCH_BUMP_CAUSES, TRANSACTION_STATES, isTransactionOpen } from './transaction.ts';
+import type { FormerProducerIdentity, Transaction } from './transaction.ts';
 
 /** The estimated heap size of a transactional id with its deadlines, and of a topic in its transaction. */
 const [ID_BYTES, TOPIC_BYTES] = [1_000, 200];
@@ -26,7 +26,7 @@ export type LoggedTransaction = Omit<Transaction, 'former'>;
 export class TransactionTable {
   readonly #all = new Map<string, LoggedTransaction>();
   readonly #open = new Map<string, LoggedTransaction>();
-  readonly #formers = new Map<string, FormerIdentity>();
+  readonly #formers = new Map<string, FormerProducerIdentity>();
   #bytes = 0;
 
   get bytes(): number {
@@ -51,14 +51,14 @@ export class TransactionTable {
     const key = { transactionalId };
     const records = [
       {
-        key: encodeRecordKey(transactionLogRecord, key),
+        key: encodeCoordinatorRecordKey(transactionLogRecord, key),
         value: next ? encodeTransaction(next) : null,
       },
     ];
     const former = next?.former;
     if (former !== this.#formers.get(transactionalId)) {
       records.push({
-        key: encodeRecordKey(formerProducerRecord, key),
+        key: encodeCoordinatorRecordKey(formerProducerRecord, key),
         value: former ? encodeFormer(former) : null,
       });
     }
@@ -66,16 +66,20 @@ export class TransactionTable {
   }
 
   replay({ key, value }: CoordinatorRecord): void {
-    const type = recordType(key);
+    const type = coordinatorRecordType(key);
     if (type === transactionLogRecord.type) {
-      const { transactionalId } = decodeRecordKey(transactionLogRecord, key);
+      const { transactionalId } = decodeCoordinatorRecordKey(transactionLogRecord, key);
       const logged = value && decodeTransaction(transactionalId, value);
       this.#bytes +=
         bytesOf(transactionalId, logged) - bytesOf(transactionalId, this.#all.get(transactionalId));
       put(this.#all, transactionalId, logged);
-      put(this.#open, transactionalId, logged !== null && isOpen(logged) ? logged : null);
+      put(
+        this.#open,
+        transactionalId,
+        logged !== null && isTransactionOpen(logged) ? logged : null,
+      );
     } else if (type === formerProducerRecord.type) {
-      const { transactionalId } = decodeRecordKey(formerProducerRecord, key);
+      const { transactionalId } = decodeCoordinatorRecordKey(formerProducerRecord, key);
       put(this.#formers, transactionalId, value && decodeFormer(value));
     }
   }
@@ -93,7 +97,7 @@ function put<Value>(map: Map<string, Value>, id: string, value: Value | null): v
 }
 
 const encodeTransaction = (known: Transaction): Uint8Array =>
-  encodeRecordValue(transactionLogRecord, {
+  encodeCoordinatorRecordValue(transactionLogRecord, {
     producerId: known.producerId,
     previousProducerId: known.previousProducerId,
     nextProducerId: known.nextProducerId,
@@ -111,7 +115,7 @@ const encodeTransaction = (known: Transaction): Uint8Array =>
   });
 
 function decodeTransaction(id: string, bytes: Uint8Array): LoggedTransaction {
-  const value = decodeRecordValue(transactionLogRecord, bytes);
+  const value = decodeCoordinatorRecordValue(transactionLogRecord, bytes);
   const state = TRANSACTION_STATES[value.transactionStatus];
   if (state === undefined || state === 'Dead' || state === 'PrepareEpochFence') {
     throw new RangeError(`the record of "${id}" has the invalid state ${value.transactionStatus}`);
@@ -133,10 +137,16 @@ function decodeTransaction(id: string, bytes: Uint8Array): LoggedTransaction {
   };
 }
 
-const encodeFormer = (former: FormerIdentity): Uint8Array =>
-  encodeRecordValue(formerProducerRecord, { ...former, cause: BUMP_CAUSES.indexOf(former.cause) });
+const encodeFormer = (former: FormerProducerIdentity): Uint8Array =>
+  encodeCoordinatorRecordValue(formerProducerRecord, {
+    ...former,
+    cause: EPOCH_BUMP_CAUSES.indexOf(former.cause),
+  });
 
-function decodeFormer(bytes: Uint8Array): FormerIdentity {
-  const { producerId, producerEpoch, cause } = decodeRecordValue(formerProducerRecord, bytes);
-  return { producerId, producerEpoch, cause: BUMP_CAUSES[cause] ?? 'producer' };
+function decodeFormer(bytes: Uint8Array): FormerProducerIdentity {
+  const { producerId, producerEpoch, cause } = decodeCoordinatorRecordValue(
+    formerProducerRecord,
+    bytes,
+  );
+  return { producerId, producerEpoch, cause: EPOCH_BUMP_CAUSES[cause] ?? 'producer' };
 }

@@ -31,14 +31,14 @@ export interface ProducerIdentity {
 }
 
 /** The possible causes of a producer epoch bump. Records store the index, so the order must not change. */
-export const BUMP_CAUSES = ['producer', 'timeout', 'operator'] as const;
-export type BumpCause = (typeof BUMP_CAUSES)[number];
+export const EPOCH_BUMP_CAUSES = ['producer', 'timeout', 'operator'] as const;
+export type BumpCause = (typeof EPOCH_BUMP_CAUSES)[number];
 
 /**
  * A producer's id and epoch before the last epoch bump. The producer may still send them, if it
  * lost the response or the coordinator aborted its transaction. It can then obtain the new ones.
  */
-export interface FormerIdentity extends ProducerIdentity {
+export interface FormerProducerIdentity extends ProducerIdentity {
   readonly cause: BumpCause;
 }
 
@@ -62,24 +62,24 @@ export interface Transaction extends ProducerIdentity {
   /** The `transaction.version` of the client. From 2 on, each transaction has its own epoch. */
   readonly version: number;
   /** The producer's identity before the last epoch bump. If undefined, all earlier epochs are fenced. */
-  readonly former: FormerIdentity | undefined;
+  readonly former: FormerProducerIdentity | undefined;
 }
 
 /** The result is decided, and markers are being written. */
-export const isPrepared = ({ state }: Pick<Transaction, 'state'>): boolean =>
+export const isTransactionPrepared = ({ state }: Pick<Transaction, 'state'>): boolean =>
   state === 'PrepareCommit' || state === 'PrepareAbort';
 
 /** Whether the transaction is ongoing or prepared, so that partitions may still wait for a marker. */
-export const isOpen = (transaction: Pick<Transaction, 'state'>): boolean =>
-  transaction.state === 'Ongoing' || isPrepared(transaction);
+export const isTransactionOpen = (transaction: Pick<Transaction, 'state'>): boolean =>
+  transaction.state === 'Ongoing' || isTransactionPrepared(transaction);
 
-export function resultOf({ state }: Transaction): TransactionResult | undefined {
+export function transactionResultOf({ state }: Transaction): TransactionResult | undefined {
   if (state === 'PrepareCommit' || state === 'CompleteCommit') return 'commit';
   return state === 'PrepareAbort' || state === 'CompleteAbort' ? 'abort' : undefined;
 }
 
 /** Whether the producer id and epoch are in the range that a coordinator hands out. */
-export const isValidIdentity = ({ producerId, producerEpoch }: ProducerIdentity): boolean =>
+export const isValidProducerIdentity = ({ producerId, producerEpoch }: ProducerIdentity): boolean =>
   Number.isSafeInteger(producerId) &&
   producerId >= 0 &&
   producerEpoch >= 0 &&

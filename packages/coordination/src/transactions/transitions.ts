@@ -25,26 +25,26 @@
  * The functions are pure. They throw an ApiError to refuse a call.
  */
 import { ApiError } from '@relevo/base/errors';
-import { PRODUCER_EPOCH_MAX, isPrepared, resultOf } from './transaction.ts';
+import { PRODUCER_EPOCH_MAX, isTransactionPrepared, transactionResultOf } from './transaction.ts';
 import type {
   BumpCause,
-  FormerIdentity,
+  FormerProducerIdentity,
   ProducerIdentity,
   TopicPartitions,
   Transaction,
 } from './transaction.ts';
 import type {
-  AddPartitions,
+  AddTransactionPartitions,
   EndTransaction,
   InitProducer,
-  ClaimedProducer,
+  ClaimedProducerIdentity,
 } from './transaction-calls.ts';
 
 /** Limits of one transaction. They keep its record below 300 KB. */
 const TOPICS_MAX = 1_000;
 const PARTITIONS_MAX = 10_000;
 
-export interface Step<Response> {
+export interface TransactionTransition<Response> {
   /** The transaction's next state. It is the same object as before if nothing changes. */
   readonly next: Transaction;
   /** The response, or `wait` if the request must be handled again once the transaction's markers are written. */
@@ -55,7 +55,7 @@ export function initProducer(
   known: Transaction | undefined,
   request: InitProducer,
   wallMs: number,
-): Step<ProducerIdentity> {
+): TransactionTransition<ProducerIdentity> {
   const { transactionalId, current, timeoutMs, spareProducerId } = request;
   const former = current && formerOf(current, 'producer');
   const empty = {
@@ -74,24 +74,27 @@ export function initProducer(
     if (!isFormer(known, current)) throw fenced(known, { transactionalId, ...current });
     if (known.state === 'Empty') return answered(known);
   }
-  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
   if (known.state === 'Ongoing') {
-    return { next: { ...abort(known, 'producer', wallMs), former }, answer: 'wait' };
+    return {
+      next: { ...abortOngoingTransaction(known, 'producer', wallMs), former },
+      answer: 'wait',
+    };
   }
   const bumped = { ...known, ...empty, producerEpoch: known.producerEpoch + 1 };
   return answered(withUsableEpoch(bumped, spareProducerId));
 }
 
 /** Adds partitions to a transaction. `topics` has the request's partitions by topic name. */
-export function addPartitions(
+export function addPartitionsToTransaction(
   known: Transaction,
-  request: AddPartitions,
+  request: AddTransactionPartitions,
   topics: readonly TopicPartitions[],
   wallMs: number,
-): Step<undefined> {
+): TransactionTransition<undefined> {
   const { transactionalId, verifyOnly, version } = request;
   if (!isCurrent(known, request)) throw notCurrent(known, request);
-  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
   const all = union([...known.topics, ...topics]);
   if (countOf(all) === countOf(known.topics)) return { next: known, answer: undefined };
   if (verifyOnly) {
@@ -113,13 +116,17 @@ export const endTransaction = (
   known: Transaction,
   request: EndTransaction,
   wallMs: number,
-): Step<ProducerIdentity> =>
+): TransactionTransition<ProducerIdentity> =>
   request.version === 1
     ? endInSameEpoch(known, request, wallMs)
     : endWithNewEpoch(known, request, wallMs);
 
 /** Aborts an ongoing transaction, as after a timeout. It bumps the epoch, to fence the producer's late batches. */
-export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Transaction => ({
+export const abortOngoingTransaction = (
+  known: Transaction,
+  cause: BumpCause,
+  wallMs: number,
+): Transaction => ({
   ...known,
   state: 'PrepareAbort',
   producerEpoch: known.producerEpoch + 1,
@@ -133,7 +140,7 @@ export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Tra
  * epoch than the restored state shows. The next producer with this transactional id gets a new
  * producer id.
  */
-export const fencePermanently = (
+export const fenceProducerPermanently = (
   known: Omit<Transaction, 'former'>,
   wallMs: number,
 ): Transaction => ({
@@ -146,7 +153,7 @@ export const fencePermanently = (
 });
 
 /** Returns the state of a prepared transaction after all its markers are written. */
-export function complete(known: Transaction, wallMs: number): Transaction {
+export function completePreparedTransaction(known: Transaction, wallMs: number): Transaction {
   const state = known.state === 'PrepareCommit' ? 'CompleteCommit' : 'CompleteAbort';
   const next: Transaction = { ...known, state, topics: [], nextProducerId: -1, updatedMs: wallMs };
   return known.nextProducerId === -1 ? next : withUsableEpoch(next, known.nextProducerId);
@@ -158,9 +165,9 @@ function endInSameEpoch(
   known: Transaction,
   request: EndTransaction,
   wallMs: number,
-): Step<ProducerIdentity> {
+): TransactionTransition<ProducerIdentity> {
   if (!isCurrent(known, request)) throw notCurrent(known, request);
-  if (resultOf(known) === request.result) return answered(known);
+  if (transactionResultOf(known) === request.result) return answered(known);
   if (known.state !== 'Ongoing') throw cannotEnd(known, request);
   const state = PREPARED[request.result];
   return answered({ ...known, state, former: undefined, version: 1, updatedMs: wallMs });
@@ -171,11 +178,11 @@ function endWithNewEpoch(
   known: Transaction,
   request: EndTransaction,
   wallMs: number,
-): Step<ProducerIdentity> {
+): TransactionTransition<ProducerIdentity> {
   const { result, spareProducerId } = request;
   if (isFormer(known, request)) return endAgain(known, request);
   if (!isCurrent(known, request)) throw notCurrent(known, request);
-  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
   const prepared: Transaction = {
     ...known,
     state: PREPARED[result],
@@ -189,12 +196,15 @@ function endWithNewEpoch(
   if (result === 'commit') throw cannotEnd(known, request);
   // Even an abort without partitions bumps the epoch, so a delayed batch cannot join the next
   // transaction.
-  return answered(complete({ ...prepared, startedMs: wallMs }, wallMs));
+  return answered(completePreparedTransaction({ ...prepared, startedMs: wallMs }, wallMs));
 }
 
 /** Answers a request to end a transaction that has already ended. */
-function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIdentity> {
-  if (resultOf(known) !== request.result) {
+function endAgain(
+  known: Transaction,
+  request: EndTransaction,
+): TransactionTransition<ProducerIdentity> {
+  if (transactionResultOf(known) !== request.result) {
     throw known.former?.cause === 'producer'
       ? cannotEnd(known, request)
       : notCurrent(known, request);
@@ -202,7 +212,7 @@ function endAgain(known: Transaction, request: EndTransaction): Step<ProducerIde
   if (identityOf(known).producerEpoch <= PRODUCER_EPOCH_MAX) return answered(known);
   // An abort, for example after a timeout, has used up the producer's last epoch. Issue a new
   // producer id once the abort markers are written.
-  if (isPrepared(known)) return { next: known, answer: 'wait' };
+  if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
   return answered(withUsableEpoch(known, request.spareProducerId));
 }
 
@@ -214,7 +224,7 @@ const identityOf = ({ producerId, producerEpoch, nextProducerId }: Transaction):
     ? { producerId, producerEpoch }
     : { producerId: nextProducerId, producerEpoch: 0 };
 
-const answered = (next: Transaction): Step<ProducerIdentity> => ({
+const answered = (next: Transaction): TransactionTransition<ProducerIdentity> => ({
   next,
   answer: identityOf(next),
 });
@@ -222,7 +232,7 @@ const answered = (next: Transaction): Step<ProducerIdentity> => ({
 const formerOf = (
   { producerId, producerEpoch }: ProducerIdentity,
   cause: BumpCause,
-): FormerIdentity => ({ producerId, producerEpoch, cause });
+): FormerProducerIdentity => ({ producerId, producerEpoch, cause });
 
 const isSame = (a: ProducerIdentity, b: ProducerIdentity): boolean =>
   a.producerId === b.producerId && a.producerEpoch === b.producerEpoch;
@@ -261,7 +271,10 @@ const countOf = (topics: readonly TopicPartitions[]): number =>
 
 // ---------------------------------------------------------------------------------------- refusals
 
-function notCurrent(known: Transaction, request: AddPartitions | EndTransaction): ApiError {
+function notCurrent(
+  known: Transaction,
+  request: AddTransactionPartitions | EndTransaction,
+): ApiError {
   const { transactionalId, producerId, producerEpoch, version } = request;
   const cause = isFormer(known, request) ? known.former?.cause : undefined;
   if (cause === 'producer') {
@@ -291,7 +304,7 @@ function notCurrent(known: Transaction, request: AddPartitions | EndTransaction)
 
 const fenced = (
   known: Transaction,
-  { transactionalId, producerEpoch }: ClaimedProducer,
+  { transactionalId, producerEpoch }: ClaimedProducerIdentity,
 ): ApiError =>
   new ApiError(
     'PRODUCER_FENCED',

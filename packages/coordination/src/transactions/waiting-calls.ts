@@ -3,7 +3,7 @@ import type { CallId } from '../shard.ts';
 /** How long a request waits for the previous transaction's markers. This is longer than a leader failover. */
 const WAIT_MS = 3_000;
 
-export interface WaitingCall<Request> {
+export interface WaitingTransactionCall<Request> {
   readonly call: CallId;
   readonly id: string;
   readonly asked: Request;
@@ -11,15 +11,15 @@ export interface WaitingCall<Request> {
 }
 
 /** The requests that wait for the previous transaction of their transactional id to complete, oldest first. */
-export class WaitingCalls<Request> {
-  readonly #byCall = new Map<CallId, WaitingCall<Request>>();
-  readonly #byId = new Map<string, Set<WaitingCall<Request>>>();
+export class WaitingTransactionCalls<Request> {
+  readonly #byCall = new Map<CallId, WaitingTransactionCall<Request>>();
+  readonly #byId = new Map<string, Set<WaitingTransactionCall<Request>>>();
 
-  get oldest(): WaitingCall<Request> | undefined {
+  get oldest(): WaitingTransactionCall<Request> | undefined {
     return this.#byCall.values().next().value;
   }
 
-  of(id: string): readonly WaitingCall<Request>[] {
+  of(id: string): readonly WaitingTransactionCall<Request>[] {
     return [...(this.#byId.get(id) ?? [])];
   }
 
@@ -28,7 +28,10 @@ export class WaitingCalls<Request> {
     if (this.#byCall.has(call)) return;
     const waiting = { call, id, asked, untilMs: nowMs + WAIT_MS };
     this.#byCall.set(call, waiting);
-    this.#byId.set(id, (this.#byId.get(id) ?? new Set<WaitingCall<Request>>()).add(waiting));
+    this.#byId.set(
+      id,
+      (this.#byId.get(id) ?? new Set<WaitingTransactionCall<Request>>()).add(waiting),
+    );
   }
 
   delete(call: CallId): void {

@@ -1,9 +1,9 @@
-import { PermitBucket } from '@relevo/coordination/shares/permit-bucket';
+import { RateLimitPermitBucket } from '@relevo/coordination/shares/permit-bucket';
 import { expect, test } from 'vitest';
 
 /** A full bucket for one job per second. */
 function poller() {
-  const bucket = new PermitBucket(0, -Infinity);
+  const bucket = new RateLimitPermitBucket(0, -Infinity);
   return (nowMs: number, broker: number, wanted = [5], unusedId = '', slow = {}) =>
     bucket.take(
       {
@@ -49,7 +49,7 @@ test('a permit that lasts longer delays the next one by as much', () => {
 });
 
 test('a full bucket has one permit plus those of 0.1 s, and a repeated poll gives its permits back once', () => {
-  const bucket = new PermitBucket(0, -Infinity);
+  const bucket = new RateLimitPermitBucket(0, -Infinity);
   const fields = { group: 'q', broker: 1, extensionMs: 0, roundTripMs: 0 };
   const poll = (jobs: number, unused: number, unusedId: string) =>
     bucket.take({ ...fields, wanted: [jobs], unused, unusedId }, 1, 0);

@@ -1,21 +1,25 @@
 /** A share partition, its coordinator, and the coordinator's log, which is always fully compacted. */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
-import type { CallId, CoordinatorRecord, Now, RequestOf } from '#compiled/shard';
+import type { CallId, CoordinatorRecord, CoordinatorTime, RequestOf } from '#compiled/shard';
 import { fillKeyHashes } from '#compiled/shares/job-intake';
-import type { BatchJobs } from '#compiled/shares/job-intake';
-import { NO_KEY } from '#compiled/shares/job-window';
-import { offsetsOf, only } from '#compiled/shares/offset-ranges';
-import type { ShareCalls, StateWriter, WriteRequest } from '#compiled/shares/share-calls';
+import type { RecordBatchJobs } from '#compiled/shares/job-intake';
+import { NO_KEY_HASH } from '#compiled/shares/job-window';
+import { offsetsInRange, singleOffsetRange } from '#compiled/shares/offset-ranges';
+import type {
+  ShareCoordinatorCalls,
+  ShareStateWriter,
+  WriteShareStateRequest,
+} from '#compiled/shares/share-calls';
 import { SharePartition } from '#compiled/shares/share-partition';
-import type { ShareRules } from '#compiled/shares/share-rules';
-import { ShareShard } from '#compiled/shares/share-shard';
+import type { ShareDeliveryRules } from '#compiled/shares/share-rules';
+import { ShareCoordinatorShard } from '#compiled/shares/share-shard';
 import type { AcknowledgeAction } from '#compiled/shares/share-types';
 
 const uuidOf = (number: number): string => `${String(number).padStart(21, 'A')}A`;
 
 export const ID = { group: 'workers', topicId: uuidOf(0), partition: 0 };
-export const RULES: ShareRules = {
+export const RULES: ShareDeliveryRules = {
   lockDurationMs: 100,
   deliveryCountLimit: 5,
   locksMax: 10,
@@ -34,32 +38,32 @@ export const plainJobs = (length: number): LoggedJob[] => Array.from({ length },
 
 export class ShareRig {
   readonly compacted = new Map<string, CoordinatorRecord>();
-  readonly writes: WriteRequest[] = [];
+  readonly writes: WriteShareStateRequest[] = [];
   nowMs = 1;
   /** How far the wall clock is ahead. */
   aheadMs = 0;
   /** 0: the topic was deleted. */
   partitionCount = 1;
   core: SharePartition;
-  readonly #rules: ShareRules;
-  readonly #log: BatchJobs;
+  readonly #rules: ShareDeliveryRules;
+  readonly #log: RecordBatchJobs;
   #shard = this.#newShard();
-  #writer: StateWriter = { ...ID, leaderEpoch: 0, stateEpoch: 0, writerId: '' };
+  #writer: ShareStateWriter = { ...ID, leaderEpoch: 0, stateEpoch: 0, writerId: '' };
   #sequence = 0;
   #ids = 0;
 
-  constructor(jobs: readonly LoggedJob[], rules: Partial<ShareRules> = {}) {
+  constructor(jobs: readonly LoggedJob[], rules: Partial<ShareDeliveryRules> = {}) {
     this.#rules = { ...RULES, ...rules };
     this.#log = {
       nextOffset: jobs.length,
       offsets: [...jobs.keys()],
       dueMsAt: (index) => jobs[index]?.dueMs ?? 0,
-      keyAt: (index) => jobs[index]?.key ?? NO_KEY,
+      keyAt: (index) => jobs[index]?.key ?? NO_KEY_HASH,
     };
     this.core = this.failOver();
   }
 
-  get now(): Now {
+  get now(): CoordinatorTime {
     return { monotonicMs: this.nowMs, wallMs: this.nowMs + this.aheadMs };
   }
 
@@ -94,7 +98,7 @@ export class ShareRig {
       { member, maxRecords, isStrict: true, highWatermark: Infinity },
       this.now,
     );
-    return grant ? this.core.deliver(grant, Infinity, this.now).flatMap(offsetsOf) : [];
+    return grant ? this.core.deliver(grant, Infinity, this.now).flatMap(offsetsInRange) : [];
   }
 
   /** False: they were refused. */
@@ -103,7 +107,7 @@ export class ShareRig {
     offsets: readonly number[],
     action: AcknowledgeAction = { type: 'accept' },
   ): boolean {
-    const all = offsets.map((offset) => ({ ...only(offset), ...action }));
+    const all = offsets.map((offset) => ({ ...singleOffsetRange(offset), ...action }));
     return this.core.acknowledge(member, all, this.now) === undefined;
   }
 
@@ -125,12 +129,12 @@ export class ShareRig {
     this.#append(this.#shard.tick(this.now).records);
   }
 
-  call<Kind extends keyof ShareCalls>(
+  call<Kind extends keyof ShareCoordinatorCalls>(
     kind: Kind,
-    request: ShareCalls[Kind][0],
-  ): ShareCalls[Kind][1] {
+    request: ShareCoordinatorCalls[Kind][0],
+  ): ShareCoordinatorCalls[Kind][1] {
     const { records, replies } = this.#shard.handle(
-      { kind, request } as RequestOf<ShareCalls>,
+      { kind, request } as RequestOf<ShareCoordinatorCalls>,
       0 as CallId,
       this.now,
     );
@@ -149,7 +153,7 @@ export class ShareRig {
     }
   }
 
-  #newShard(): ShareShard {
+  #newShard(): ShareCoordinatorShard {
     const find = () =>
       this.partitionCount === 0
         ? undefined
@@ -161,7 +165,7 @@ export class ShareRig {
       isHidden: () => false,
       names: () => ['jobs'],
     };
-    return new ShareShard(
+    return new ShareCoordinatorShard(
       { noteBytesMax: 64 * 1024 },
       { topics, newUuid: () => uuidOf(++this.#ids) },
     );

@@ -12,7 +12,7 @@ import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   CommittedOffset,
-  OffsetRefusal,
+  OffsetCommitRefusal,
   OffsetToCommit,
   Subscription,
 } from '@relevo/coordination/groups/group-calls';
@@ -21,7 +21,7 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import { asApiError } from '@relevo/services/relay/relay-consumer';
-import type { NextOffset } from '@relevo/services/relay/records';
+import type { ConsumerNextOffset } from '@relevo/services/relay/records';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../log-offset-lookup.ts';
 import { GroupMember } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
@@ -48,7 +48,7 @@ export interface GroupConsumeRequest extends Partial<Subscription> {
   readonly maxUnprocessed?: number;
 }
 
-export interface GroupSink {
+export interface GroupConsumerSink {
   /**
    * Sends records of one partition to the client. `delivery` is a sequence number, starting at 1.
    * After a false result (back-pressure), it is not called again until `drained` is called.
@@ -74,7 +74,7 @@ interface Delivery {
    * The offset to commit once the delivery is processed: after its last record, and after the
    * markers and aborted records that follow it.
    */
-  next: NextOffset;
+  next: ConsumerNextOffset;
 }
 
 interface Held extends GroupPartition {
@@ -93,7 +93,7 @@ export class GroupConsumer {
   readonly #deps: GroupConsumerDeps;
   readonly #request: GroupConsumeRequest;
   readonly #subscription: Subscription;
-  readonly #sink: GroupSink;
+  readonly #sink: GroupConsumerSink;
   readonly #caller: Caller;
   #member: GroupMember;
   readonly #upTo: ReadIsolation;
@@ -119,7 +119,7 @@ export class GroupConsumer {
     deps: GroupConsumerDeps,
     caller: Caller,
     request: GroupConsumeRequest,
-    sink: GroupSink,
+    sink: GroupConsumerSink,
   ) {
     check(request);
     this.#deps = deps;
@@ -181,7 +181,7 @@ export class GroupConsumer {
     this.#deliver();
   }
 
-  #noteProcessed(held: Held, next: NextOffset): void {
+  #noteProcessed(held: Held, next: ConsumerNextOffset): void {
     const { topicId, topic, partition } = held;
     const name = partitionName(topic, partition);
     // Do not commit for a partition that this member has lost: it may have a new owner by now.
@@ -467,7 +467,7 @@ export class GroupConsumer {
     if (member === this.#member && !failure.retriable) this.#lost(failure);
   }
 
-  #refused({ topic, partition, code: error, message }: OffsetRefusal): void {
+  #refused({ topic, partition, code: error, message }: OffsetCommitRefusal): void {
     if (error === 'TOPIC_AUTHORIZATION_FAILED') throw new ApiError(error, message);
     const fields = { group: this.#request.group, partition: partitionName(topic, partition) };
     this.#deps.logger.warn('an offset was not committed', { ...fields, error, message });

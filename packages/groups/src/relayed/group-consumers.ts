@@ -10,7 +10,11 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { GroupMemberStreams } from '../group-member-streams.ts';
 import { GroupConsumer } from './group-consumer.ts';
-import type { GroupConsumeRequest, GroupConsumerDeps, GroupSink } from './group-consumer.ts';
+import type {
+  GroupConsumeRequest,
+  GroupConsumerDeps,
+  GroupConsumerSink,
+} from './group-consumer.ts';
 
 /**
  * On shutdown, how long this broker waits for the consumers that it runs on behalf of clients to
@@ -42,7 +46,7 @@ export class GroupConsumers implements NodeComponent {
   }
 
   /** Starts a consumer in a group. Throws an ApiError for an invalid request; all other errors go to `sink`. */
-  consume(caller: Caller, request: GroupConsumeRequest, sink: GroupSink): GroupConsumer {
+  consume(caller: Caller, request: GroupConsumeRequest, sink: GroupConsumerSink): GroupConsumer {
     const consumer = new GroupConsumer(this.#deps, caller, request, sink);
     this.#consumers.add(consumer);
     consumer.start();

@@ -14,18 +14,22 @@ import type {
   GroupPartition,
   Heartbeat,
   HeartbeatResult,
-  MemberFacts,
+  GroupMemberFacts,
   RebalanceStep,
 } from '@relevo/client-core/group/member-state';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  USER_OWNERSHIP_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type {
   CommittedOffset,
   ClaimedMembership,
-  OffsetRefusal,
+  OffsetCommitRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
 import type { BrokerStream } from '@relevo/node/peers/broker-calls';
-import type { MemberAnswer, MemberCall } from '@relevo/node/peers/calls/groups';
+import type { GroupMemberAnswer, GroupMemberCall } from '@relevo/node/peers/calls/groups';
 import { MultiplexedLink } from '@relevo/node/peers/multiplexed-link';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
@@ -46,7 +50,7 @@ export interface GroupMemberDeps extends TopicLookupDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly groupService: Pick<GroupService, 'locate' | 'call' | 'callWith'>;
-  readonly openMember: BrokerStream<Caller, MemberCall, MemberAnswer>;
+  readonly openMember: BrokerStream<Caller, GroupMemberCall, GroupMemberAnswer>;
 }
 
 export interface GroupMemberEvents {
@@ -63,7 +67,7 @@ export class GroupMember {
   readonly #caller: Caller;
   readonly #events: GroupMemberEvents;
   readonly #state: MemberState;
-  readonly #link: MultiplexedLink<MemberCall, MemberAnswer>;
+  readonly #link: MultiplexedLink<GroupMemberCall, GroupMemberAnswer>;
   /** The coordinator that the member's stream goes to, or undefined if there is no stream. */
   #coordinator: BrokerId | undefined;
   #attempt = 0;
@@ -76,7 +80,7 @@ export class GroupMember {
   constructor(
     deps: GroupMemberDeps,
     caller: Caller,
-    facts: Pick<MemberFacts, 'group' | 'subscription' | 'instanceId'>,
+    facts: Pick<GroupMemberFacts, 'group' | 'subscription' | 'instanceId'>,
     events: GroupMemberEvents,
   ) {
     this.#deps = deps;
@@ -141,7 +145,7 @@ export class GroupMember {
    * Commits offsets, and resolves to those that were refused. Rejects with an ApiError if the
    * outcome is unknown or the member epoch has changed; then retry after the next heartbeat.
    */
-  commit(offsets: readonly OffsetToCommit[]): Promise<readonly OffsetRefusal[]> {
+  commit(offsets: readonly OffsetToCommit[]): Promise<readonly OffsetCommitRefusal[]> {
     return this.#deps.groupService.callWith(
       this.#caller,
       'commitOffsets',
@@ -236,16 +240,17 @@ export class GroupMember {
     const { access, image } = this.#deps;
     // An older coordinator assigns all topics that match a subscription pattern, without checking
     // ACLs. So filter out the topics that the client may not read.
-    const mayBeOlder = levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL;
+    const mayBeOlder =
+      finalizedFeatureLevel(image().features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL;
     const topics = answer.assignment?.filter(
       ({ topic }) => !mayBeOlder || access.allows(this.#caller, 'joinGroup', 'topic', topic),
     );
     return { ...answer, assignment: topics && { topics } };
   }
 
-  async #ask(call: Omit<MemberCall, 'correlationId'>): Promise<MemberAnswer> {
+  async #ask(call: Omit<GroupMemberCall, 'correlationId'>): Promise<GroupMemberAnswer> {
     if (this.#coordinator === undefined) throw this.#unreachable();
-    const request = (correlationId: number): MemberCall => ({ ...call, correlationId });
+    const request = (correlationId: number): GroupMemberCall => ({ ...call, correlationId });
     const answer = await this.#link.call(this.#coordinator, request, ANSWER_MS);
     if (answer.error !== undefined) throw new ApiError(answer.error.code, answer.error.message);
     return answer;

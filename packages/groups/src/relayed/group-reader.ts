@@ -11,7 +11,7 @@ import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
 import { LogTruncatedError } from '@relevo/services/relay/records';
-import type { RelayConsumerHandle, NextOffset } from '@relevo/services/relay/records';
+import type { RelayConsumerHandle, ConsumerNextOffset } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
 import { EARLIEST_TIMESTAMP } from '../log-offset-lookup.ts';
 import type { LogOffsetLookup } from '../log-offset-lookup.ts';
@@ -25,7 +25,7 @@ export interface GroupPartitionReaderDeps {
   readonly relay: Pick<Relay, 'consume'>;
 }
 
-export interface GroupPartitionReaderOptions extends NextOffset {
+export interface GroupPartitionReaderOptions extends ConsumerNextOffset {
   readonly group: string;
   readonly topic: string;
   readonly partition: number;
@@ -57,9 +57,9 @@ export class GroupPartitionReader {
   readonly #events: GroupPartitionReaderEvents;
   #consumer: RelayConsumerHandle | undefined;
   #records: readonly ConsumedRecord[] = [];
-  #next: NextOffset;
+  #next: ConsumerNextOffset;
   /** The offset up to which the partition has been fetched, including transaction markers and aborted records. */
-  #readTo: NextOffset | undefined;
+  #readTo: ConsumerNextOffset | undefined;
   #missingFrom: number | undefined;
   #failures = 0;
   #retry: TimerHandle | undefined;
@@ -153,7 +153,7 @@ export class GroupPartitionReader {
    * Advances past the transaction markers and aborted records that follow the last record from
    * `take`. Returns the new position, or undefined if there is nothing to skip.
    */
-  skip(): NextOffset | undefined {
+  skip(): ConsumerNextOffset | undefined {
     const to = this.#readTo;
     if (this.#isStopped || this.#records.length > 0) return undefined;
     if (to === undefined || to.offset <= this.#next.offset) return undefined;

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { boolean, execute, name, number, string, text } from '../route.ts';
+import { boolean, executeFlagSchema, name, number, string, text } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const strings = z.array(string);
@@ -91,7 +91,7 @@ export const BACKUP_ROUTES = {
     method: 'POST',
     path: '/v1/backups/points/{point}/restore',
     summary: 'Restore everything into this cluster, which must have no topics',
-    input: z.strictObject({ point: wanted, execute }),
+    input: z.strictObject({ point: wanted, execute: executeFlagSchema }),
     output: z.object({
       point: point.optional(),
       topics: z.array(restoredTopic),

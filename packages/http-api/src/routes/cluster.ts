@@ -1,12 +1,12 @@
 import { z } from 'zod';
 import {
   boolean,
-  execute,
+  executeFlagSchema,
   flag,
   ids,
   index,
   name,
-  nothing,
+  emptyObjectSchema,
   number,
   offset,
   settingChanges,
@@ -144,7 +144,7 @@ export const CLUSTER_ROUTES = {
     path: '/v1/cluster/settings',
     summary: 'Change settings of running brokers',
     input: z.strictObject({ broker, ...settingChanges }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   listMoves: {
     method: 'GET',
@@ -173,13 +173,13 @@ export const CLUSTER_ROUTES = {
       replicas: z.array(index).describe('The preferred leader first. Empty: cancel the move.'),
       bytesPerSecond,
     }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   rebalance: {
     method: 'POST',
     path: '/v1/cluster/rebalance',
     summary: 'Plan, start or cancel the moves that even out the load',
-    input: z.strictObject({ execute, cancel: flag, bytesPerSecond }),
+    input: z.strictObject({ execute: executeFlagSchema, cancel: flag, bytesPerSecond }),
     output: plan,
   },
   decommissionBroker: {

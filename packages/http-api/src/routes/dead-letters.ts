@@ -1,21 +1,21 @@
 import { z } from 'zod';
 import {
   boolean,
-  decode,
-  execute,
+  decodeFlagSchema,
+  executeFlagSchema,
   index,
   name,
   number,
   offset,
-  record,
-  short,
+  apiRecordSchema,
+  urlSafeLengthText,
   string,
   text,
-  values,
+  valueEncodingSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
-const group = short.describe('The queue or group. Empty: consumers without a group.');
+const group = urlSafeLengthText.describe('The queue or group. Empty: consumers without a group.');
 const errorId = string
   .regex(/^[\da-f]{20}$/, 'is not an errorId from the list of dead letters')
   .optional()
@@ -43,7 +43,7 @@ const settling = {
       .optional()
       .describe('From a preview: only those that it has counted, and none that came later.'),
     limit: z.int().min(1).optional(),
-    execute,
+    execute: executeFlagSchema,
   }),
   output: z.object({
     topics: z.array(z.object({ topic: string, count: number })),
@@ -62,7 +62,7 @@ export const DEAD_LETTER_ROUTES = {
     summary: 'The dead letters in this topic that were not sent back or discarded, by their error',
     input: z.strictObject({
       topic: name,
-      group: short.optional().describe('Only those of this queue or group.'),
+      group: urlSafeLengthText.optional().describe('Only those of this queue or group.'),
       errorContains,
     }),
     output: z.object({
@@ -108,12 +108,12 @@ export const DEAD_LETTER_ROUTES = {
       errorContains,
       cursor: string.optional().describe('From an earlier answer.'),
       limit: z.int().min(1).max(1_000).default(100),
-      values,
-      decode,
+      values: valueEncodingSchema,
+      decode: decodeFlagSchema,
     }),
     output: z.object({
       letters: z.array(
-        record.extend({
+        apiRecordSchema.extend({
           origin: z.object({ topic: string, partition: number, offset: number }),
           error: string,
           errorId: string,

@@ -2,18 +2,18 @@ import { z } from 'zod';
 import { RECORDS_MAX } from '../limits.ts';
 import {
   boolean,
-  decode,
-  execute,
+  decodeFlagSchema,
+  executeFlagSchema,
   ids,
   index,
   name,
-  nothing,
+  emptyObjectSchema,
   number,
   offset,
-  record,
-  skipped,
+  apiRecordSchema,
+  skippedRangesSchema,
   string,
-  values,
+  valueEncodingSchema,
   waitMs,
 } from '../route.ts';
 import type { Route } from '../route.ts';
@@ -46,9 +46,11 @@ const trend = {
 };
 const summary = { group: string, type: string, state: string, coordinator: number };
 
-export const missingBrokers = ids.describe('These did not answer, so their part is missing.');
+export const unansweredBrokersSchema = ids.describe(
+  'These did not answer, so their part is missing.',
+);
 
-export const report = z
+export const consumerHealthReportSchema = z
   .object({
     oldestUnfinishedMs: number.describe(
       "The age of the oldest unfinished work in the member's process.",
@@ -89,13 +91,13 @@ export const GROUP_ROUTES = {
       limit: z.int().min(1).max(RECORDS_MAX).default(100),
       leaseMs: z.int().min(100).max(3_600_000).default(30_000),
       waitMs,
-      values,
-      decode,
+      values: valueEncodingSchema,
+      decode: decodeFlagSchema,
     }),
     output: z.object({
-      records: z.array(record),
+      records: z.array(apiRecordSchema),
       token: string.optional().describe('Missing without records.'),
-      skipped: skipped.optional(),
+      skipped: skippedRangesSchema.optional(),
     }),
   },
   commitRecords: {
@@ -103,7 +105,7 @@ export const GROUP_ROUTES = {
     path: '/v1/groups/{group}/commit',
     summary: 'Commit the records of one take, through any broker',
     input: z.strictObject({ group: name, token: string }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   listGroups: {
     method: 'GET',
@@ -121,7 +123,7 @@ export const GROUP_ROUTES = {
           ...trend,
         }),
       ),
-      missingBrokers,
+      missingBrokers: unansweredBrokersSchema,
     }),
   },
   listConsumers: {
@@ -164,7 +166,7 @@ export const GROUP_ROUTES = {
           joinedMs: number,
           silentMs: number,
           isDisconnected: boolean,
-          report,
+          report: consumerHealthReportSchema,
         }),
       ),
       partitions: z.array(
@@ -231,7 +233,7 @@ export const GROUP_ROUTES = {
             'must be "earliest", "latest", {"offset":N}, {"timestamp":MS}, {"shiftBy":N} or {"offsets":[…]}',
         },
       ),
-      execute,
+      execute: executeFlagSchema,
     }),
     output: z.object({
       offsets: z.array(
@@ -251,6 +253,6 @@ export const GROUP_ROUTES = {
     path: '/v1/groups/{group}',
     summary: 'Delete a group that has no members, with its offsets',
     input: z.strictObject({ group: name }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

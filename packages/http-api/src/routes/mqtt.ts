@@ -1,6 +1,6 @@
-import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
+import { MQTT_CLIENTS_PER_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import { z } from 'zod';
-import { boolean, name, nothing, number, short, string } from '../route.ts';
+import { boolean, name, emptyObjectSchema, number, urlSafeLengthText, string } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const client = {
@@ -23,9 +23,9 @@ export const MQTT_ROUTES = {
     path: '/v1/mqtt/clients',
     summary: 'The MQTT clients of all brokers, by client id',
     input: z.strictObject({
-      search: short.default('').describe('A part of the client id or user.'),
-      after: short.default('').describe('The last client id of the page before.'),
-      limit: z.int().min(1).max(MQTT_PAGE_MAX).default(MQTT_PAGE_DEFAULT),
+      search: urlSafeLengthText.default('').describe('A part of the client id or user.'),
+      after: urlSafeLengthText.default('').describe('The last client id of the page before.'),
+      limit: z.int().min(1).max(MQTT_PAGE_MAX).default(MQTT_CLIENTS_PER_PAGE_DEFAULT),
     }),
     output: z.object({
       clients: z.array(z.object(client)),
@@ -64,6 +64,6 @@ export const MQTT_ROUTES = {
     path: '/v1/mqtt/clients/{clientId}',
     summary: 'End the session of an MQTT client, and free its client id',
     input: z.strictObject({ clientId: name }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

@@ -1,26 +1,30 @@
-import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX, LISTED_STATES } from '@relevo/domain/queue-headers';
+import {
+  JOB_DELAY_MAX_MS,
+  JOB_RESULT_BYTES_MAX,
+  LISTABLE_JOB_STATES,
+} from '@relevo/domain/queue-headers';
 import { z } from 'zod';
 import {
   boolean,
-  decode,
-  decoding,
+  decodeFlagSchema,
+  SCHEMA_DECODING_PARAMETERS,
   flag,
   index,
-  job,
+  jobStatusSchema,
   jobId,
   name,
-  nothing,
+  emptyObjectSchema,
   number,
   offset,
-  record,
+  apiRecordSchema,
   settingChanges,
   string,
   text,
-  values,
+  valueEncodingSchema,
   waitMs,
 } from '../route.ts';
 import type { Route } from '../route.ts';
-import { missingBrokers, report } from './groups.ts';
+import { unansweredBrokersSchema, consumerHealthReportSchema } from './groups.ts';
 
 const held = { queue: name, token: string.describe('From the job. It works on any broker.') };
 const oneJob = {
@@ -44,9 +48,9 @@ const deadLetters = z
   })
   .optional()
   .describe('Missing: the queue has no dead-letter topic.');
-const preview = record
+const preview = apiRecordSchema
   .pick({ timestamp: true, key: true, keyEncoding: true, valueEncoding: true })
-  .extend({ value: string.nullable(), isCut: boolean, ...decoding })
+  .extend({ value: string.nullable(), isCut: boolean, ...SCHEMA_DECODING_PARAMETERS })
   .optional()
   .describe('Missing: the record is deleted, or was not reached in time.');
 
@@ -60,12 +64,12 @@ export const QUEUE_ROUTES = {
       topic: name,
       limit: z.int().min(1).max(1_000).default(1),
       waitMs,
-      values,
-      decode,
+      values: valueEncodingSchema,
+      decode: decodeFlagSchema,
     }),
     output: z.object({
       jobs: z.array(
-        record.extend({
+        apiRecordSchema.extend({
           token: string,
           attempt: number,
           lockMs,
@@ -83,14 +87,14 @@ export const QUEUE_ROUTES = {
     path: '/v1/queues/{queue}/extend',
     summary: 'Start the lock of a job again',
     input: z.strictObject({ ...held, progress: stored }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   acceptJob: {
     method: 'POST',
     path: '/v1/queues/{queue}/accept',
     summary: 'The job is done',
     input: z.strictObject({ ...held, result: stored }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   releaseJob: {
     method: 'POST',
@@ -99,24 +103,27 @@ export const QUEUE_ROUTES = {
     input: z.strictObject({
       ...held,
       error: text.optional(),
-      delayMs: offset.max(DELAY_MAX_MS).optional().describe('Default: the back-off of the queue.'),
+      delayMs: offset
+        .max(JOB_DELAY_MAX_MS)
+        .optional()
+        .describe('Default: the back-off of the queue.'),
     }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   rejectJob: {
     method: 'POST',
     path: '/v1/queues/{queue}/reject',
     summary: 'The job cannot be done. It goes to the dead-letter topic, if the queue has one',
     input: z.strictObject({ ...held, reason: text.optional() }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   postponeJob: {
     method: 'POST',
     path: '/v1/queues/{queue}/postpone',
     summary:
       'The job cannot run yet. It comes again after the delay, and the attempt does not count',
-    input: z.strictObject({ ...held, delayMs: offset.max(DELAY_MAX_MS) }),
-    output: nothing,
+    input: z.strictObject({ ...held, delayMs: offset.max(JOB_DELAY_MAX_MS) }),
+    output: emptyObjectSchema,
   },
   getJob: {
     method: 'GET',
@@ -126,7 +133,7 @@ export const QUEUE_ROUTES = {
       ...oneJob,
       waitMs: waitMs.describe('How long to wait until the job is finished.'),
     }),
-    output: job.extend({ partition: number }),
+    output: jobStatusSchema.extend({ partition: number }),
   },
   cancelJob: {
     method: 'POST',
@@ -161,7 +168,7 @@ export const QUEUE_ROUTES = {
     input: z.strictObject({}),
     output: z.object({
       queues: z.array(z.object({ queue: string, state: string, workers: number, deadLetters })),
-      missingBrokers,
+      missingBrokers: unansweredBrokersSchema,
     }),
   },
   describeQueue: {
@@ -178,7 +185,7 @@ export const QUEUE_ROUTES = {
           clientId: string,
           host: string,
           topics: z.array(string),
-          report,
+          report: consumerHealthReportSchema,
         }),
       ),
       partitions: z.array(
@@ -222,12 +229,12 @@ export const QUEUE_ROUTES = {
       topic: name,
       partition: index,
       limit: z.int().min(1).max(1_000).default(100),
-      state: z.enum(LISTED_STATES).optional(),
+      state: z.enum(LISTABLE_JOB_STATES).optional(),
       fromOffset: offset.optional().describe('The lowest offset to list.'),
       preview: flag.describe('Add the first 256 characters of each key and value.'),
-      decode,
+      decode: decodeFlagSchema,
     }),
-    output: z.object({ jobs: z.array(job.extend({ preview })) }),
+    output: z.object({ jobs: z.array(jobStatusSchema.extend({ preview })) }),
   },
   alterQueueSettings: {
     method: 'PATCH',
@@ -241,6 +248,6 @@ export const QUEUE_ROUTES = {
     path: '/v1/queues/{queue}',
     summary: 'Delete a queue that has no workers. Its topics stay',
     input: z.strictObject({ queue: name }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

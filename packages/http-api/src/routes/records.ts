@@ -1,26 +1,26 @@
-import { REPLACED_STATES } from '@relevo/domain/record-ids';
+import { REPLACED_JOB_STATES } from '@relevo/domain/record-ids';
 import { z } from 'zod';
 import { RECORDS_MAX, SCAN_MAX_MS } from '../limits.ts';
 import {
   boolean,
-  decode,
+  decodeFlagSchema,
   flag,
   ids,
   index,
   jobId,
-  job,
+  jobStatusSchema,
   name,
-  newRecord,
+  newRecordSchema,
   number,
   offset,
-  record,
-  short,
-  skipped,
+  apiRecordSchema,
+  urlSafeLengthText,
+  skippedRangesSchema,
   string,
   text,
-  values,
+  valueEncodingSchema,
   waitMs,
-  warnings,
+  warningsListSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
@@ -36,7 +36,14 @@ const until = string
     'A time with its zone. Only records with an earlier timestamp are returned. Repeat it with a cursor.',
   );
 const isolation = z.enum(['read_committed', 'read_uncommitted']).default('read_committed');
-const reading = { topic: name, partitions, cursor, isolation, values, decode };
+const reading = {
+  topic: name,
+  partitions,
+  cursor,
+  isolation,
+  values: valueEncodingSchema,
+  decode: decodeFlagSchema,
+};
 const schemaId = index.min(1).optional().describe('For `encode`: use this schema instead.');
 const message = name.optional().describe('For `encode`: a Protobuf message. Default: the first.');
 
@@ -58,8 +65,8 @@ export const RECORD_ROUTES = {
         .enum(['lines', 'items'])
         .optional()
         .describe('Each line of the body, or each item of its JSON array, is one value.'),
-      key: short.optional().describe('For a raw or split body.'),
-      keepHeaders: short
+      key: urlSafeLengthText.optional().describe('For a raw or split body.'),
+      keepHeaders: urlSafeLengthText
         .optional()
         .describe(
           'The request headers to store in each record, such as `ce-*,content-type`. Logins and cookies are never stored.',
@@ -81,7 +88,9 @@ export const RECORD_ROUTES = {
       valueMessage: message,
     }),
     content: {
-      'application/json': z.strictObject({ records: z.array(newRecord).min(1).max(RECORDS_MAX) }),
+      'application/json': z.strictObject({
+        records: z.array(newRecordSchema).min(1).max(RECORDS_MAX),
+      }),
       'application/x-ndjson': string.describe('One record per line.'),
       'application/octet-stream': string.describe('One value. So is a body of any other type.'),
     },
@@ -97,13 +106,13 @@ export const RECORD_ROUTES = {
             token: string.optional(),
             isRepeat: boolean.optional().describe('With `jobId`: this is the job of another send.'),
             replaced: z
-              .enum(REPLACED_STATES)
+              .enum(REPLACED_JOB_STATES)
               .optional()
               .describe('With `replaceIn`: what the earlier job was. `waiting`: it never runs.'),
           })
           .meta({ title: 'Receipt' }),
       ),
-      warnings,
+      warnings: warningsListSchema,
     }),
   },
   readRecords: {
@@ -117,10 +126,10 @@ export const RECORD_ROUTES = {
       waitMs,
     }),
     output: z.object({
-      records: z.array(record),
+      records: z.array(apiRecordSchema),
       cursor: string,
       atEnd: boolean.describe('No records were left.'),
-      skipped: skipped.optional(),
+      skipped: skippedRangesSchema.optional(),
     }),
   },
   readNewestRecords: {
@@ -133,12 +142,12 @@ export const RECORD_ROUTES = {
       until,
       cursor,
       limit: z.int().min(1).max(1_000).default(100),
-      values,
-      decode,
+      values: valueEncodingSchema,
+      decode: decodeFlagSchema,
     }),
     output: z.object({
-      records: z.array(record),
-      skipped,
+      records: z.array(apiRecordSchema),
+      skipped: skippedRangesSchema,
       cursor: string.optional().describe('Missing: there are no older records.'),
     }),
   },
@@ -167,7 +176,7 @@ export const RECORD_ROUTES = {
         .optional()
         .describe('In place of the header `Last-Event-ID`, as polyfills of EventSource send it.'),
     }),
-    output: record,
+    output: apiRecordSchema,
   },
   searchRecords: {
     method: 'POST',
@@ -182,7 +191,7 @@ export const RECORD_ROUTES = {
       header: z.strictObject({ key: text, value: text.optional() }).optional(),
       text: name.optional().describe('A part of the key, the value or the value of a header.'),
       field: z
-        .strictObject({ path: name, value: short })
+        .strictObject({ path: name, value: urlSafeLengthText })
         .optional()
         .describe(
           'A field of a JSON or decoded value, such as `items.sku`, and what it must equal.',
@@ -201,11 +210,11 @@ export const RECORD_ROUTES = {
       cursor,
       limit: z.int().min(1).max(1_000).default(100),
       budgetMs: z.int().min(1).max(SCAN_MAX_MS).default(1_000),
-      values,
-      decode,
+      values: valueEncodingSchema,
+      decode: decodeFlagSchema,
     }),
     output: z.object({
-      records: z.array(record),
+      records: z.array(apiRecordSchema),
       covered: z
         .array(
           z.object({
@@ -219,7 +228,7 @@ export const RECORD_ROUTES = {
         .describe(
           'All matches from `from` up to `to` were returned, now or before, except in `skipped`. `end`: where the readable log ended when the search began.',
         ),
-      skipped,
+      skipped: skippedRangesSchema,
       scannedRecords: number.describe('In this request, like the next two.'),
       scannedBytes: number,
       celErrors: number.describe(
@@ -244,11 +253,11 @@ export const RECORD_ROUTES = {
       deadLetterTopic: name
         .optional()
         .describe('Also look here. Brokers know only the dead-letter topics of queues.'),
-      values,
-      decode,
+      values: valueEncodingSchema,
+      decode: decodeFlagSchema,
     }),
     output: z.object({
-      record,
+      record: apiRecordSchema,
       transaction: z
         .object({
           state: z.enum(['open', 'committed', 'aborted', 'unknown']),
@@ -257,7 +266,7 @@ export const RECORD_ROUTES = {
         })
         .optional(),
       groups: z.array(z.object({ group: string, committedOffset: number, hasPassed: boolean })),
-      queues: z.array(job.extend({ queue: string })),
+      queues: z.array(jobStatusSchema.extend({ queue: string })),
       deadLetters: z.array(
         z.object({
           topic: string,

@@ -1,6 +1,6 @@
-import { CATCH_UPS } from '@relevo/domain/schedules';
+import { SCHEDULE_CATCH_UP_POLICIES } from '@relevo/domain/schedules';
 import { z } from 'zod';
-import { boolean, name, number, short, string } from '../route.ts';
+import { boolean, name, number, urlSafeLengthText, string } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const schedule = z.object({
@@ -9,7 +9,9 @@ const schedule = z.object({
   everyMs: number.optional(),
   cron: string.optional(),
   timeZone: string.optional(),
-  catchUp: z.enum(CATCH_UPS).describe('Which ticks are written when they are over a minute late.'),
+  catchUp: z
+    .enum(SCHEDULE_CATCH_UP_POLICIES)
+    .describe('Which ticks are written when they are over a minute late.'),
   owner: string.describe('The user with whose rights the records are written.'),
   nextMs: number.describe('The planned time of the first unwritten tick, in ms since 1970.'),
   problem: string.optional().describe('Why the schedule cannot write now.'),
@@ -21,7 +23,9 @@ export const SCHEDULE_ROUTES = {
     method: 'GET',
     path: '/v1/schedules',
     summary: 'Your own schedules, and those of topics that you may delete',
-    input: z.strictObject({ topic: short.default('').describe('Default: all topics.') }),
+    input: z.strictObject({
+      topic: urlSafeLengthText.default('').describe('Default: all topics.'),
+    }),
     output: z.object({ schedules: z.array(schedule) }),
   },
   removeSchedule: {

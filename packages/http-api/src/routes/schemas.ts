@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { boolean, index, name, number, string } from '../route.ts';
 import type { Route } from '../route.ts';
-import { missingBrokers } from './groups.ts';
+import { unansweredBrokersSchema } from './groups.ts';
 
 const subject = z
   .object({
@@ -72,7 +72,7 @@ export const SCHEMA_ROUTES = {
           lastMessage: string,
         }),
       ),
-      missingBrokers,
+      missingBrokers: unansweredBrokersSchema,
     }),
   },
 } as const satisfies Record<string, Route>;

@@ -1,11 +1,11 @@
-import { ACTIONS, RESOURCE_TYPES } from '@relevo/base/rights';
+import { ACL_ACTIONS, ACL_RESOURCE_TYPES } from '@relevo/base/rights';
 import { z } from 'zod';
-import { boolean, flag, name, nothing, number, string } from '../route.ts';
+import { boolean, flag, name, emptyObjectSchema, number, string } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const right = {
-  action: z.enum(ACTIONS),
-  type: z.enum(RESOURCE_TYPES),
+  action: z.enum(ACL_ACTIONS),
+  type: z.enum(ACL_RESOURCE_TYPES),
   name: name.describe(
     'The cluster is called kafka-cluster. A queue is a group. For mqttTopic: an MQTT filter, whose levels may be {user} or {clientId}.',
   ),
@@ -84,14 +84,14 @@ export const SECURITY_ROUTES = {
       addMembers: members,
       removeMembers: members,
     }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   setPassword: {
     method: 'PUT',
     path: '/v1/security/users/{user}',
     summary: 'Create a user, or change its password',
     input: z.strictObject({ user: name, password: name }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   deleteUser: {
     method: 'DELETE',
@@ -99,6 +99,6 @@ export const SECURITY_ROUTES = {
     summary:
       'Delete a user, with its roles, quotas, MQTT sessions, and the rules that allow it something',
     input: z.strictObject({ user: name }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

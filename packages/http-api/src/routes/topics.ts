@@ -4,12 +4,12 @@ import {
   flag,
   ids,
   name,
-  nothing,
+  emptyObjectSchema,
   number,
   settingChanges,
   settingValues,
   string,
-  warnings,
+  warningsListSchema,
 } from '../route.ts';
 import type { Route } from '../route.ts';
 
@@ -86,7 +86,12 @@ export const TOPIC_ROUTES = {
       replicationFactor: count.optional(),
       settings: settingValues,
     }),
-    output: z.object({ topicId: string, partitions: number, replicationFactor: number, warnings }),
+    output: z.object({
+      topicId: string,
+      partitions: number,
+      replicationFactor: number,
+      warnings: warningsListSchema,
+    }),
   },
   describeTopic: {
     method: 'GET',
@@ -124,14 +129,14 @@ export const TOPIC_ROUTES = {
     path: '/v1/topics/{topic}/settings',
     summary: 'Change settings of a topic',
     input: z.strictObject({ topic: name, ...settingChanges }),
-    output: z.object({ warnings }),
+    output: z.object({ warnings: warningsListSchema }),
   },
   addPartitions: {
     method: 'POST',
     path: '/v1/topics/{topic}/partitions',
     summary: 'Raise the number of partitions. Keys then belong to other partitions',
     input: z.strictObject({ topic: name, partitions: count.describe('The new total.') }),
-    output: z.object({ partitions: number, warnings }),
+    output: z.object({ partitions: number, warnings: warningsListSchema }),
   },
   deleteTopic: {
     method: 'DELETE',
@@ -141,7 +146,7 @@ export const TOPIC_ROUTES = {
       topic: name,
       purge: flag.describe('Erase it now, so that it cannot be restored.'),
     }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
   listDeletedTopics: {
     method: 'GET',
@@ -175,6 +180,6 @@ export const TOPIC_ROUTES = {
     path: '/v1/deleted-topics/{topic}',
     summary: 'Erase the deleted topics of this name for good',
     input: z.strictObject({ topic: name, topicId: name.optional().describe('Only this one.') }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

@@ -1,7 +1,7 @@
 import { z } from 'zod';
-import { ids, name, nothing, number, string } from '../route.ts';
+import { ids, name, emptyObjectSchema, number, string } from '../route.ts';
 import type { Route } from '../route.ts';
-import { missingBrokers } from './groups.ts';
+import { unansweredBrokersSchema } from './groups.ts';
 
 export const TRANSACTION_ROUTES = {
   listTransactions: {
@@ -21,7 +21,7 @@ export const TRANSACTION_ROUTES = {
           topics: z.array(z.object({ topic: string, partitions: ids })),
         }),
       ),
-      missingBrokers,
+      missingBrokers: unansweredBrokersSchema,
     }),
   },
   abortTransaction: {
@@ -29,6 +29,6 @@ export const TRANSACTION_ROUTES = {
     path: '/v1/transactions/{transactionalId}/abort',
     summary: 'Abort the transaction that this id has open now',
     input: z.strictObject({ transactionalId: name }),
-    output: nothing,
+    output: emptyObjectSchema,
   },
 } as const satisfies Record<string, Route>;

@@ -3,19 +3,19 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import type { ThreadClient } from '@relevo/base/thread-usage';
+import type { EventLoopClient } from '@relevo/base/thread-usage';
 import { whyJsonTooComplex } from '@relevo/http-api/json-text';
-import { BODIES_BYTES_MAX } from '@relevo/http-api/limits';
+import { IN_FLIGHT_BODIES_BYTES_MAX } from '@relevo/http-api/limits';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import {
   LIGHT_PRODUCER_BYTES_MAX,
-  fillLimitFor,
+  produceBufferFillLimit,
 } from '@relevo/services/core/producer-backpressure';
 import { sniffContentCoding, parseContentEncoding, decompress } from './content-codings.ts';
 import { invalidRequestError } from './problems.ts';
 import { tooManyLargeRequests } from './upload-limiter.ts';
 import type { UploadLimiter } from './upload-limiter.ts';
-import { whenClosed } from './when-closed.ts';
+import { whenResponseClosed } from './when-closed.ts';
 
 export class RequestBodyReader {
   readonly #codecs: CompressionCodecs;
@@ -41,7 +41,7 @@ export class RequestBodyReader {
     request: IncomingMessage,
     response: ServerResponse,
     bytesMax: number,
-    writer?: ThreadClient,
+    writer?: EventLoopClient,
   ): Promise<Uint8Array> {
     const codings = parseContentEncoding(request.headers['content-encoding']);
     let body = await this.#receive(request, response, bytesMax, writer);
@@ -56,10 +56,10 @@ export class RequestBodyReader {
     }
     const { length } = body;
     if (socket.destroyed) throw gone();
-    if (this.#heldBytes + length > fillLimitFor(length, BODIES_BYTES_MAX))
+    if (this.#heldBytes + length > produceBufferFillLimit(length, IN_FLIGHT_BODIES_BYTES_MAX))
       throw tooManyLargeRequests();
     this.#heldBytes += length;
-    whenClosed(response, socket, () => (this.#heldBytes -= length));
+    whenResponseClosed(response, socket, () => (this.#heldBytes -= length));
     return body;
   }
 
@@ -67,7 +67,7 @@ export class RequestBodyReader {
     request: IncomingMessage,
     response: ServerResponse,
     bytesMax: number,
-    writer: ThreadClient | undefined,
+    writer: EventLoopClient | undefined,
   ): Promise<Uint8Array> {
     const length = request.headers['content-length'];
     const tooLarge = (): ApiError =>
@@ -90,7 +90,7 @@ export class RequestBodyReader {
         chunks.push(chunk);
         bytes += chunk.length;
         this.#heldBytes += chunk.length;
-        const heldMax = fillLimitFor(Number(length ?? bytes), BODIES_BYTES_MAX);
+        const heldMax = produceBufferFillLimit(Number(length ?? bytes), IN_FLIGHT_BODIES_BYTES_MAX);
         if (bytes > bytesMax) return refuse(tooLarge());
         if (this.#heldBytes > heldMax) return refuse(tooManyLargeRequests());
         if (!writer || turn || Number(length ?? bytes) <= LIGHT_PRODUCER_BYTES_MAX) return;
@@ -102,7 +102,7 @@ export class RequestBodyReader {
         const body = Buffer.concat(chunks.splice(0));
         if (turn === undefined) return resolve(body);
         turn.then((endTurn) => {
-          whenClosed(response, request.socket, this.#uploads.count(bytes));
+          whenResponseClosed(response, request.socket, this.#uploads.count(bytes));
           endTurn();
           resolve(body);
         }, reject);
@@ -125,7 +125,7 @@ export function decodeJsonText(body: Uint8Array): string {
   try {
     text = new TextDecoder(charsetOf(body), { fatal: true }).decode(body);
   } catch {
-    checkUncompressed(body);
+    checkBodyUncompressed(body);
     throw invalidRequestError('the body is not JSON, because it is not UTF-8 text: convert it');
   }
   const excess = whyJsonTooComplex(text);
@@ -137,7 +137,7 @@ export function decodeJsonText(body: Uint8Array): string {
 }
 
 /** Refuses a body that should be text, but is compressed without saying so. */
-export function checkUncompressed(body: Uint8Array): void {
+export function checkBodyUncompressed(body: Uint8Array): void {
   const coding = sniffContentCoding(body);
   if (coding !== undefined)
     throw invalidRequestError(

@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Ports } from '@relevo/base/ports';
 import type { GroupServices } from '@relevo/groups/create-group-services';
-import type { CheckedInput, Output, RouteName, Routes } from '@relevo/http-api/api';
+import type { CheckedInput, HttpRouteOutput, RouteName, Routes } from '@relevo/http-api/api';
 import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -23,7 +23,7 @@ import type { UnauthenticatedClient } from '@relevo/services/security/authentica
 import type { Login } from '@relevo/services/security/auth-sessions';
 import type { TransactionAdmin } from '@relevo/transactions/services/transaction-admin';
 import type { InspectionServices } from '../inspection/create-inspection.ts';
-import type { StatelessServices } from '../stateless/create-stateless.ts';
+import type { HttpConsumeServices } from '../stateless/create-stateless.ts';
 
 export interface HttpDoorDeps
   extends
@@ -34,7 +34,7 @@ export interface HttpDoorDeps
     Pick<MqttServices, 'mqttClients'>,
     SchemaServices,
     SecurityServices,
-    StatelessServices {
+    HttpConsumeServices {
   readonly config: NodeConfig;
   readonly codecs: CompressionCodecs;
   readonly relay: Relay;
@@ -63,14 +63,14 @@ export interface HttpCall {
   readonly warnings: Set<string>;
 }
 
-export interface StreamEvent<Data> {
+export interface ServerSentStreamEvent<Data> {
   /** The type of the server-sent event. Default: `message`. */
   readonly event?: string;
   readonly id?: string;
   /** The event's payload. Without it, the event only keeps the stream alive. */
   readonly data?:
     | Data
-    | (Pick<Output<'readRecords'>, 'skipped'> & { readonly warnings?: readonly string[] });
+    | (Pick<HttpRouteOutput<'readRecords'>, 'skipped'> & { readonly warnings?: readonly string[] });
 }
 
 /** An object with one handler function for each HTTP route in `Table`, keyed by the route's name. */
@@ -79,8 +79,8 @@ export type RouteHandlers<Table> = {
     input: CheckedInput<Name>,
     call: HttpCall,
   ) => Routes[Name] extends { isStream: true }
-    ? AsyncIterable<StreamEvent<Output<Name>>>
-    : Promise<Answer<Output<Name>>>;
+    ? AsyncIterable<ServerSentStreamEvent<HttpRouteOutput<Name>>>
+    : Promise<Answer<HttpRouteOutput<Name>>>;
 };
 
 /**
@@ -92,7 +92,7 @@ type Answer<Value> = string extends keyof Value ? unknown : Value;
 export const warningsField = (warnings: readonly string[]): { warnings?: readonly string[] } =>
   warnings.length > 0 ? { warnings } : {};
 
-export const settingsIn = (
+export const settingValuesAsText = (
   values: Readonly<Record<string, string | number | boolean>>,
 ): Map<string, string> =>
   new Map(Object.entries(values).map(([name, value]) => [name, String(value)]));

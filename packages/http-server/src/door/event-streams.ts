@@ -3,10 +3,10 @@ import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
 import { ApiError } from '@relevo/base/errors';
 import { sleepOrYield } from '@relevo/base/sleep';
-import { jsonWithRaw } from '@relevo/http-api/json-text';
-import { STREAMS_MAX } from '@relevo/http-api/limits';
+import { stringifyWithRawJson } from '@relevo/http-api/json-text';
+import { HTTP_EVENT_STREAMS_MAX } from '@relevo/http-api/limits';
 import type { FastifyReply } from 'fastify';
-import type { HttpCall, HttpDoorDeps, StreamEvent } from './call.ts';
+import type { HttpCall, HttpDoorDeps, ServerSentStreamEvent } from './call.ts';
 import { toProblemDetails } from './problems.ts';
 
 /** How long a browser waits before it reconnects a broken event stream. */
@@ -28,16 +28,16 @@ export class EventStreams {
    * error is sent as a final `problem` event.
    */
   async send(
-    events: AsyncIterable<StreamEvent<unknown>>,
+    events: AsyncIterable<ServerSentStreamEvent<unknown>>,
     reply: FastifyReply,
     { caller, signal, reservation }: HttpCall,
   ): Promise<void> {
     const { quotas, timers, logger } = this.#deps;
     const { raw } = reply;
-    if (this.#open >= STREAMS_MAX)
+    if (this.#open >= HTTP_EVENT_STREAMS_MAX)
       throw new ApiError(
         'THROTTLED',
-        `this broker has ${STREAMS_MAX} event streams already: use another one`,
+        `this broker has ${HTTP_EVENT_STREAMS_MAX} event streams already: use another one`,
       );
     this.#open++;
     try {
@@ -97,10 +97,10 @@ function begin(reply: FastifyReply): void {
   reply.raw.write(`retry: ${RETRY_MS}\n`);
 }
 
-function textOf({ event, id, data }: StreamEvent<unknown>): string {
+function textOf({ event, id, data }: ServerSentStreamEvent<unknown>): string {
   if (data === undefined) return ':\n\n';
   // Stored JSON may have line breaks between its values, which would end the `data:` line.
-  const json = jsonWithRaw(data)
+  const json = stringifyWithRawJson(data)
     .replaceAll(/[\r\n]/g, ' ')
     .replaceAll(LINE_SEPARATORS, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`);
   return `${event ? `event: ${event}\n` : ''}${id ? `id: ${id}\n` : ''}data: ${json}\n\n`;

@@ -43,7 +43,7 @@ const PREFLIGHT = {
   'access-control-max-age': 600,
 };
 
-export async function createApp(
+export async function createHttpApiApp(
   deps: HttpDoorDeps,
   files: ReadonlyMap<string, Uint8Array>,
   stopped: AbortSignal,

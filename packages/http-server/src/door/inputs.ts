@@ -1,5 +1,5 @@
 /** Makes the input of a route from the path, the query and the body of a request. */
-import { schemaOf } from '@relevo/http-api/openapi';
+import { jsonSchemaOfZodType } from '@relevo/http-api/openapi';
 import { hasJsonBody } from '@relevo/http-api/route';
 import type { Route } from '@relevo/http-api/route';
 import type { FastifyRequest } from 'fastify';
@@ -23,11 +23,11 @@ type Fields = Readonly<Record<string, unknown>>;
  * naming the invalid fields, and adds what it ignores to `warnings`. Query parameters also work in
  * place of a JSON body.
  */
-export function inputReader(
+export function createRouteInputParser(
   route: Route,
 ): (request: FastifyRequest, body: Uint8Array, warnings: Set<string>) => unknown {
   const types = new Map(
-    Object.entries(schemaOf(route.input).properties ?? {}).map(([name, schema]) => [
+    Object.entries(jsonSchemaOfZodType(route.input).properties ?? {}).map(([name, schema]) => [
       name,
       typeof schema === 'object' && schema.type,
     ]),

@@ -4,7 +4,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { ApiError } from '@relevo/base/errors';
 import {
   HEADERS_MAX,
-  KEPT_HEADER_BYTES_MAX,
+  COPIED_HTTP_HEADER_BYTES_MAX,
   RECORDS_BODY_BYTES_MAX,
 } from '@relevo/http-api/limits';
 import { invalidRequestError } from './problems.ts';
@@ -51,14 +51,14 @@ export function addedHeaderBytes(kept: CopiedHttpHeaders, records: number): numb
   const each = Buffer.byteLength(kept.flat().join(''));
   const all = each * records;
   if (
-    each <= KEPT_HEADER_BYTES_MAX &&
+    each <= COPIED_HTTP_HEADER_BYTES_MAX &&
     all <= RECORDS_BODY_BYTES_MAX &&
     kept.length * records <= HEADERS_MAX
   )
     return all;
   throw new ApiError(
     'MESSAGE_TOO_LARGE',
-    `keepHeaders can add ${KEPT_HEADER_BYTES_MAX} bytes to a record, and ${RECORDS_BODY_BYTES_MAX} bytes in ${HEADERS_MAX} headers to a request: keep fewer headers, or send fewer records`,
+    `keepHeaders can add ${COPIED_HTTP_HEADER_BYTES_MAX} bytes to a record, and ${RECORDS_BODY_BYTES_MAX} bytes in ${HEADERS_MAX} headers to a request: keep fewer headers, or send fewer records`,
   );
 }
 

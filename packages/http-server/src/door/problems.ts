@@ -3,7 +3,7 @@ import { STATUS_CODES } from 'node:http';
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import type { Problem } from '@relevo/http-api/api';
+import type { HttpProblemDetails } from '@relevo/http-api/api';
 import { BrokersDownError } from '@relevo/services/core/admin';
 import { IdempotencyKeyReusedError } from '@relevo/services/relay/idempotent-sends';
 import { errorCodes } from 'fastify';
@@ -33,7 +33,7 @@ export class HttpError extends ApiError {
 export const invalidRequestError = (message: string): ApiError =>
   new ApiError('INVALID_REQUEST', message);
 
-export function toProblemDetails(thrown: unknown, logger: Logger): Problem {
+export function toProblemDetails(thrown: unknown, logger: Logger): HttpProblemDetails {
   const error = asApiError(thrown, logger);
   const status = statusOf(error);
   const detail = error.message.slice(0, DETAIL_LENGTH_MAX);

@@ -7,7 +7,7 @@ import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
 import {
   RawJson,
   whyJsonTooComplex,
-  lazyRawMembers,
+  lazyRawJsonMembers,
   losesPrecision,
 } from '@relevo/http-api/json-text';
 import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
@@ -17,7 +17,7 @@ import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedRecord, UnencodedRecord } from '../stateless/record-codec.ts';
 import {
   charsetOf,
-  checkUncompressed,
+  checkBodyUncompressed,
   parseJsonObject,
   decodeJsonText,
   parseJsonBody,
@@ -124,7 +124,7 @@ function listed(text: string): Item[] {
   if (!Array.isArray(records) || Object.keys(others).some((name) => !PAGE_FIELDS.includes(name)))
     throw invalidRequestError(`the body must have only a list "records": ${ADVICE}`);
   checkCount(records.length);
-  const textOf = lazyRawMembers(() => lazyRawMembers(() => text)('records'));
+  const textOf = lazyRawJsonMembers(() => lazyRawJsonMembers(() => text)('records'));
   return records.map((record: unknown, at) => ({
     place: () => `records.${at}`,
     text: () => textOf(at),
@@ -150,7 +150,7 @@ function lines(text: string): Item[] {
 
 /** Returns the lines that are not blank, without their line breaks. Their bytes stay as they are, unless they are UTF-16. */
 function splitLines(body: Uint8Array): Uint8Array[] {
-  checkUncompressed(body);
+  checkBodyUncompressed(body);
   const hasUtf16Mark = /^(fffe|feff)/.test(view(body).toString('hex', 0, 2));
   const bytes = hasUtf16Mark ? utf8Encode(new TextDecoder(charsetOf(body)).decode(body)) : body;
   // Latin-1 has one character for each byte, so the positions in this text are those in `bytes`.
@@ -170,7 +170,7 @@ function splitItems(text: string, key: string | undefined): Item[] {
   const values = parseJsonBody(text, advice);
   if (!Array.isArray(values)) throw invalidRequestError(`the body is not an array: ${advice}`);
   checkCount(values.length);
-  const textOf = lazyRawMembers(() => text);
+  const textOf = lazyRawJsonMembers(() => text);
   return values.map((value: unknown, at) => ({
     place: () => `item ${at}`,
     text: () => `{"value":${textOf(at)}}`,

@@ -11,35 +11,35 @@ import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
 import { sleepOrYield } from '@relevo/base/sleep';
-import { jsonWithRaw } from '@relevo/http-api/json-text';
+import { stringifyWithRawJson } from '@relevo/http-api/json-text';
 import { BODY_BYTES_MAX, RECORDS_BODY_BYTES_MAX } from '@relevo/http-api/limits';
 import type { Route } from '@relevo/http-api/route';
-import { apiSecurity, httpListenerName } from '@relevo/node/config/listener-security';
+import { httpApiSecurity, httpListenerName } from '@relevo/node/config/listener-security';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { canonicalHost } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import type { Login } from '@relevo/services/security/auth-sessions';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { RequestBodyReader } from './bodies.ts';
-import type { HttpCall, HttpDoorDeps, StreamEvent } from './call.ts';
+import type { HttpCall, HttpDoorDeps, ServerSentStreamEvent } from './call.ts';
 import { EventStreams } from './event-streams.ts';
-import { inputReader } from './inputs.ts';
+import { createRouteInputParser } from './inputs.ts';
 import { invalidRequestError } from './problems.ts';
 import { UploadLimiter } from './upload-limiter.ts';
-import { whenClosed } from './when-closed.ts';
+import { whenResponseClosed } from './when-closed.ts';
 
 /** The longest wait for a byte quota. A request that would have to wait longer is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
 /** Matches the admin routes that stay available while the cluster is waiting to be restored from a backup. */
 const BEFORE_RESTORE = /^\/v1\/(backups|cluster|security|session)\b/;
 
-export type AnyHandler = (
+export type AnyRouteHandler = (
   input: never,
   call: HttpCall,
-) => Promise<unknown> | AsyncIterable<StreamEvent<unknown>>;
+) => Promise<unknown> | AsyncIterable<ServerSentStreamEvent<unknown>>;
 
 export class RequestPipeline {
   readonly #deps: HttpDoorDeps;
@@ -55,7 +55,7 @@ export class RequestPipeline {
   constructor(deps: HttpDoorDeps, stopped: AbortSignal) {
     this.#deps = deps;
     this.#stopped = stopped;
-    this.#security = apiSecurity(deps.config);
+    this.#security = httpApiSecurity(deps.config);
     this.#bodies = new RequestBodyReader(deps.codecs, new UploadLimiter(deps));
     this.#streams = new EventStreams(deps);
     stopped.addEventListener('abort', () =>
@@ -63,9 +63,12 @@ export class RequestPipeline {
     );
   }
 
-  serve(route: Route, handler: AnyHandler): (reply: FastifyReply, origin: Origin) => Promise<void> {
+  serve(
+    route: Route,
+    handler: AnyRouteHandler,
+  ): (reply: FastifyReply, origin: Origin) => Promise<void> {
     const { quotas } = this.#deps;
-    const readInput = inputReader(route);
+    const readInput = createRouteInputParser(route);
     const showsRecords = 'values' in route.input.shape;
     const quota = route.content
       ? 'producer_byte_rate'
@@ -98,17 +101,21 @@ export class RequestPipeline {
         const input = readInput(request, body, warnings) as never;
         const handle = async (): Promise<unknown> => handler(input, call);
         const result = await (route.method === 'GET'
-          ? withRetries(this.#deps, handle, signal)
+          ? withFailoverRetries(this.#deps, handle, signal)
           : handle());
         if (route.isStream)
-          return this.#streams.send(result as AsyncIterable<StreamEvent<unknown>>, reply, call);
+          return this.#streams.send(
+            result as AsyncIterable<ServerSentStreamEvent<unknown>>,
+            reply,
+            call,
+          );
         if (showsRecords) signal.throwIfAborted();
         const answer = result ?? {};
         const isShared = warnings.size === 0 && Object.isFrozen(answer);
         let bytes = isShared ? encoded.get(answer) : undefined;
         if (bytes === undefined) {
           const output = withWarnings(route.output.parse(answer), warnings);
-          const text = (showsRecords ? jsonWithRaw : JSON.stringify)(output);
+          const text = (showsRecords ? stringifyWithRawJson : JSON.stringify)(output);
           if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
           // Send bytes: given a string, the socket would keep both it and an encoded copy.
           bytes = Buffer.from(`${text}\n`);
@@ -171,7 +178,7 @@ export class RequestPipeline {
     const session = login && sessions.open(login, (reason) => ending.abort(reason));
     const onClose = (): void =>
       ending.abort(invalidRequestError('the client has closed the connection'));
-    const unwatch = whenClosed(raw, request.socket, onClose);
+    const unwatch = whenResponseClosed(raw, request.socket, onClose);
     this.#open.add(ending);
     const reservation = this.#deps.fetchBudget.responses.reservation();
     try {
@@ -248,7 +255,7 @@ function releaseWhenSent(
   socket: Socket,
 ): void {
   if (socket.destroyed || response.writableFinished) return reservation.release();
-  whenClosed(response, socket, () => reservation.release());
+  whenResponseClosed(response, socket, () => reservation.release());
   reservation.stalled(() => {
     socket.destroy();
     reservation.release();

@@ -4,7 +4,7 @@
  * resolves to the broker (DNS rebinding); then the `Host` header does.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import { API_LISTENER, registeredApiAddresses } from '@relevo/node/config/http-config';
+import { HTTP_API_LISTENER_NAME, registeredApiAddresses } from '@relevo/node/config/http-config';
 import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { HttpDoorDeps } from './call.ts';
 import { HttpError } from './problems.ts';
@@ -20,7 +20,7 @@ export function brokerUrls({
 }: Deps): { readonly id: number; readonly url: string }[] {
   const scheme = listenerSecurityOf(config, httpListenerName(config)).hasTls ? 'https' : 'http';
   return topics
-    .brokers({ listener: API_LISTENER })
+    .brokers({ listener: HTTP_API_LISTENER_NAME })
     .flatMap(({ id, address, hasListener }) =>
       hasListener
         ? urlsOf(`${scheme}://${address}`).map(({ origin }) => ({ id, url: origin }))

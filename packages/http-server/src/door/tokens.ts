@@ -6,30 +6,30 @@
  *     others   JSON in base64url
  */
 import { Buffer } from 'node:buffer';
-import { index, offset, short, skipped } from '@relevo/http-api/route';
+import { index, offset, urlSafeLengthText, skippedRangesSchema } from '@relevo/http-api/route';
 import { parseTime } from '@relevo/http-api/time';
 import type { SearchCoverage, SkippedRange } from '@relevo/node/peers/calls/search';
-import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
+import type { LeasedOffsetRanges } from '@relevo/node/peers/calls/stateless';
 import { z } from 'zod';
 import type { DeadLetterCursor } from '../inspection/dead-letter-reader.ts';
 import type { JobLock } from '../stateless/http-queue-worker.ts';
-import type { PartitionPositions, PageStart } from '../stateless/record-pager.ts';
+import type { PartitionPositions, RecordPageStart } from '../stateless/record-pager.ts';
 import { invalidRequestError } from './problems.ts';
 
-export interface Cursor {
+export interface TopicReadCursor {
   readonly topicId: string;
   readonly isWhole: boolean;
   readonly positions: PartitionPositions;
 }
 
-export const encodeCursor = ({ topicId, isWhole, positions }: Cursor): string =>
+export const encodeCursor = ({ topicId, isWhole, positions }: TopicReadCursor): string =>
   [
     topicId,
     isWhole ? 'all' : 'some',
     ...[...positions].map(([partition, at]) => `${partition}_${at.offset}_${at.leaderEpoch}`),
   ].join('.');
 
-export function parseCursor(text: string): Cursor {
+export function parseCursor(text: string): TopicReadCursor {
   const [topicId = '', scope, ...parts] = text.split('.');
   if (parts.length === 0 || !parts.every((part) => /^\d{1,9}_\d{1,15}_(-1|\d{1,9})$/.test(part)))
     throw damaged('cursor');
@@ -44,13 +44,13 @@ export function parseCursor(text: string): Cursor {
 }
 
 /** The N of `from=-N`, which asks for the last N records. Undefined for any other start. */
-export const parseLastCount = (from: string): number | undefined =>
+export const parseLastRecordsCount = (from: string): number | undefined =>
   /^-\d{1,15}$/.test(from) ? Number(from.slice(1)) : undefined;
 
-/** Parses `from`. For `-N` it gives the whole log, which `rangesToRead` then narrows. */
-export function parseStart(from: string): PageStart {
+/** Parses `from`. For `-N` it gives the whole log, which `offsetRangesToRead` then narrows. */
+export function parseReadStart(from: string): RecordPageStart {
   if (from === 'earliest' || from === 'latest') return from;
-  if (parseLastCount(from) !== undefined) return 'earliest';
+  if (parseLastRecordsCount(from) !== undefined) return 'earliest';
   if (/^\d{1,15}$/.test(from)) return { offset: Number(from) };
   const timestampMs = timeIn(from);
   if (timestampMs !== undefined) return { timestampMs };
@@ -94,25 +94,25 @@ const token = <Value>(name: string, schema: z.ZodType<Value>): Token<Value> => (
 const damaged = (name: string): Error =>
   invalidRequestError(`the ${name} is damaged, or belongs to another route: send it as you got it`);
 
-export const TAKE_TOKEN: Token<TakenRanges> = token(
+export const TAKEN_RECORDS_TOKEN: Token<LeasedOffsetRanges> = token(
   'token',
   z.object({
-    id: short,
-    group: short,
-    topic: short,
-    topicId: short,
+    id: urlSafeLengthText,
+    group: urlSafeLengthText,
+    topic: urlSafeLengthText,
+    topicId: urlSafeLengthText,
     spans: z.array(z.object({ partition: index, from: offset, to: offset, committedMs: z.int() })),
   }),
 );
 
 export const DEAD_LETTER_CURSOR: Token<DeadLetterCursor> = token(
   'cursor',
-  z.object({ topicId: short, partition: index, offset }),
+  z.object({ topicId: urlSafeLengthText, partition: index, offset }),
 );
 
-export const JOB_TOKEN: Token<JobLock> = token(
+export const JOB_LOCK_TOKEN: Token<JobLock> = token(
   'token',
-  z.object({ member: short, topicId: short, partition: index, offset }),
+  z.object({ member: urlSafeLengthText, topicId: urlSafeLengthText, partition: index, offset }),
 );
 
 export const SEARCH_CURSOR: Token<{
@@ -124,9 +124,9 @@ export const SEARCH_CURSOR: Token<{
 }> = token(
   'cursor',
   z.object({
-    topicId: short,
+    topicId: urlSafeLengthText,
     covered: z.array(z.object({ partition: index, from: offset, to: offset, end: offset })),
-    skipped: skipped.default([]),
+    skipped: skippedRangesSchema.default([]),
     from: z.string().default('earliest'),
   }),
 );

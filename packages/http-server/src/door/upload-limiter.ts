@@ -7,8 +7,8 @@ import { ApiError } from '@relevo/base/errors';
 import { FairQueue } from '@relevo/base/fair-queue';
 import type { Timers } from '@relevo/base/ports';
 import { userName } from '@relevo/base/thread-usage';
-import type { ThreadClient } from '@relevo/base/thread-usage';
-import type { ProducerPool } from '@relevo/services/core/producer-backpressure';
+import type { EventLoopClient } from '@relevo/base/thread-usage';
+import type { BackpressureWriteGroup } from '@relevo/services/core/producer-backpressure';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 
 /** How many large bodies are read at once. A slow upload stops counting after `READING_MAX_MS`. */
@@ -22,7 +22,7 @@ const WAIT_MAX_MS = 30_000;
 
 export class UploadLimiter {
   readonly #timers: Timers;
-  readonly #pool: ProducerPool;
+  readonly #pool: BackpressureWriteGroup;
   readonly #waiting = new FairQueue<() => void>();
   #reading = 0;
   #unansweredBytes = 0;
@@ -39,7 +39,7 @@ export class UploadLimiter {
   }
 
   /** Waits until a large request body may be read. Resolves to a function to call once it has been read. */
-  awaitTurn(client: ThreadClient): Promise<() => void> {
+  awaitTurn(client: EventLoopClient): Promise<() => void> {
     return new Promise((resolve, reject) => {
       let isRefused = false;
       const timeout = this.#timers.after(WAIT_MAX_MS, () => {

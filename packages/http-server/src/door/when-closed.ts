@@ -6,7 +6,11 @@ import type { Socket } from 'node:net';
  * watching. A pipelined response that waits behind another is not told when the connection ends, so
  * its socket is watched too.
  */
-export function whenClosed(response: ServerResponse, socket: Socket, then: () => void): () => void {
+export function whenResponseClosed(
+  response: ServerResponse,
+  socket: Socket,
+  then: () => void,
+): () => void {
   const unwatch = (): void => {
     response.off('close', closed);
     socket.off('close', closed);

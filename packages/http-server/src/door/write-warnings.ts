@@ -4,7 +4,7 @@ import { hasRetention } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { deliverAtWarning } from '@relevo/domain/mistaken-time';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
-import { looksLikeSeconds, secondsWarning } from '@relevo/http-api/time';
+import { timestampLooksLikeSeconds, timestampInSecondsWarning } from '@relevo/http-api/time';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import { readDeliverAt } from '@relevo/record/deliver-at';
 import type { PlainRecord } from '@relevo/services/relay/records';
@@ -26,7 +26,7 @@ const AS_RECORDS = 'send {"records":[…]} with "Content-Type: application/json"
  * Warns if storing a whole request body as one record value looks like a mistake. `isMeant` is true
  * if the client asked for that with `?raw=true`.
  */
-export function bodyWarnings(body: Uint8Array, mediaType: string, isMeant: boolean): string[] {
+export function rawBodyWarnings(body: Uint8Array, mediaType: string, isMeant: boolean): string[] {
   if (isMeant ? mediaType === 'multipart/form-data' : mediaType.startsWith('multipart/'))
     return [
       'the multipart body was stored as one value, with its MIME boundaries and headers: to store only a file, use curl --data-binary @FILE with ?raw=true, instead of -F',
@@ -60,7 +60,7 @@ function doubtAboutBody(body: Uint8Array, mediaType: string): string | undefined
 }
 
 /** Warns if a body that was split into lines is a JSON array, or an object that spans several lines. */
-export function lineWarnings(body: Uint8Array): string[] {
+export function splitBodyWarnings(body: Uint8Array): string[] {
   const text = beginningOf(body);
   if (!JSON_LIST.test(text) && !/^\s*[[{][ \t]*[\r\n]/.test(text)) return [];
   return [
@@ -72,7 +72,7 @@ export function lineWarnings(body: Uint8Array): string[] {
  * Warns about a key or value that looks wrongly serialized, such as "[object Object]". Only the
  * first record is checked, because a bug in the client's serialization would affect all records.
  */
-export function contentWarnings([first]: readonly PlainRecord[]): string[] {
+export function serializationWarnings([first]: readonly PlainRecord[]): string[] {
   return (['key', 'value'] as const).flatMap((field) => {
     const bytes = first?.[field];
     const doubt = bytes && doubtAboutText(beginningOf(bytes), bytes.length);
@@ -96,7 +96,7 @@ const beginningOf = (bytes: Uint8Array): string =>
  * Warns about suspicious topics, timestamps and delivery times in records. Each kind of mistake
  * gets one warning, which names the first affected record and counts the rest.
  */
-export function fieldWarnings(
+export function recordFieldWarnings(
   records: readonly SentRecord[],
   { topic, settings, nowMs }: { topic: string; settings: TopicSettings; nowMs: number },
 ): string[] {
@@ -127,7 +127,8 @@ export function fieldWarnings(
         () =>
           `timestamp ${ms} was replaced by the broker's time, because the topic has message.timestamp.type=LogAppendTime`,
       );
-    else if (looksLikeSeconds(ms)) note('seconds', at, () => secondsWarning(ms, isExpired));
+    else if (timestampLooksLikeSeconds(ms))
+      note('seconds', at, () => timestampInSecondsWarning(ms, isExpired));
     else if (isExpired)
       note(
         'expired',

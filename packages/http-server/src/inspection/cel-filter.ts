@@ -12,7 +12,12 @@ import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
 import { typedKeyOf } from '@relevo/domain/typed-key';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
-import { MIXED_NUMBER_ARITHMETIC, celMapOf, celValueOf, markJsonDivisions } from './cel-json.ts';
+import {
+  CEL_MIXED_NUMBER_OVERLOADS,
+  celMapOf,
+  celValueOf,
+  markCelJsonDivisions,
+} from './cel-json.ts';
 import { FilterTimeoutError } from './record-scanner.ts';
 
 /**
@@ -57,9 +62,9 @@ export function compileCel(source: string): CelFilter {
     const tree = parse(source);
     if (additionsIn(tree.expr, 0) > ADDITIONS_MAX)
       throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
-    markJsonDivisions(tree.expr);
+    markCelJsonDivisions(tree.expr);
     // `TopicPatterns` serves as a regex cache: the CEL library would recompile for each record.
-    return plan(celEnv({ funcs: MIXED_NUMBER_ARITHMETIC, re2: new TopicPatterns() }), tree);
+    return plan(celEnv({ funcs: CEL_MIXED_NUMBER_OVERLOADS, re2: new TopicPatterns() }), tree);
   });
   const matches: CelFilter['matches'] = (record) => {
     const result = evaluate(Object.fromEntries(used.map(([name, read]) => [name, read(record)])));

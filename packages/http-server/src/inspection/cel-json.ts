@@ -85,7 +85,7 @@ const TYPES = [DOUBLE, INT, UINT];
  * Arithmetic that accepts mixed number types. It replaces CEL's own overloads, except for two uints
  * and for the division of two ints.
  */
-export const MIXED_NUMBER_ARITHMETIC: CelFunc[] = [
+export const CEL_MIXED_NUMBER_OVERLOADS: CelFunc[] = [
   celFunc('-_', [INT], INT, (a) => -a),
   ...Object.entries(OPERATORS).flatMap(([name, operator]) =>
     TYPES.flatMap((left) =>
@@ -114,9 +114,9 @@ function calculate({ rounded, exact }: Operator, a: Numeric, b: Numeric): Numeri
  * its fraction even for large integers. Other divisions, such as `offset / 10`, stay integer
  * divisions.
  */
-export function markJsonDivisions(node: unknown): void {
+export function markCelJsonDivisions(node: unknown): void {
   if (typeof node !== 'object' || node === null) return;
-  for (const child of Object.values(node)) markJsonDivisions(child);
+  for (const child of Object.values(node)) markCelJsonDivisions(child);
   if (!('exprKind' in node)) return;
   const { exprKind: kind } = node as Expr;
   if (kind.case === 'callExpr' && kind.value.function === '_/_' && kind.value.args.some(isFromJson))

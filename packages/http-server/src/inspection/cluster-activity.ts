@@ -6,7 +6,11 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
-import { HTTP_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  HTTP_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { NodeComponent } from '@relevo/node/component';
@@ -17,13 +21,13 @@ import type {
   ClusterEvent,
   ActivityReport,
   TrafficSample,
-  Traffic,
+  TrafficRates,
 } from '@relevo/node/peers/calls/inspection';
 import { ACTIVITY_STREAM } from '@relevo/node/peers/calls/inspection';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { EventTimeline, describeEvent } from './event-timeline.ts';
-import type { DescribedEvent } from './event-timeline.ts';
+import { EventTimeline, describeClusterEvent } from './event-timeline.ts';
+import type { DescribedClusterEvent } from './event-timeline.ts';
 import { trafficMeter } from './traffic.ts';
 
 const SAMPLE_MS = 2_000;
@@ -73,7 +77,10 @@ export class ClusterActivity implements NodeComponent {
   describe(
     caller: Caller,
     sinceMs: number,
-  ): { readonly samples: readonly TrafficSample[]; readonly events: readonly DescribedEvent[] } {
+  ): {
+    readonly samples: readonly TrafficSample[];
+    readonly events: readonly DescribedClusterEvent[];
+  } {
     const { access } = this.#deps;
     access.check(caller, 'describeCluster', 'cluster');
     const isVisible = ({ topic }: ClusterEvent): boolean =>
@@ -82,7 +89,7 @@ export class ClusterActivity implements NodeComponent {
       samples: [...this.#samples.values()]
         .filter(({ timeMs }) => timeMs > sinceMs)
         .sort((a, b) => a.timeMs - b.timeMs),
-      events: this.#timeline.events.filter(isVisible).map(describeEvent),
+      events: this.#timeline.events.filter(isVisible).map(describeClusterEvent),
     };
   }
 
@@ -105,7 +112,7 @@ export class ClusterActivity implements NodeComponent {
       stream.cancel(new RpcError('UNAVAILABLE', 'the broker is stopping'));
   }
 
-  #sampleLater(measure: () => Traffic): void {
+  #sampleLater(measure: () => TrafficRates): void {
     const { clock, timers, nodeId } = this.#deps;
     const timeMs = (Math.round(clock.wallMs() / SAMPLE_MS) + 1) * SAMPLE_MS;
     this.#timer = timers.after(timeMs - clock.wallMs(), () => {
@@ -123,7 +130,10 @@ export class ClusterActivity implements NodeComponent {
     const { image, nodeId, clock, freshness } = this.#deps;
     const { lostMs } = this.#timeline;
     this.#wasInformed = freshness.isInformed;
-    if (this.#timer === undefined || levelOf(image().features, METADATA_VERSION) < HTTP_LEVEL)
+    if (
+      this.#timer === undefined ||
+      finalizedFeatureLevel(image().features, METADATA_VERSION) < HTTP_LEVEL
+    )
       return;
     for (const { id, fenced } of image().brokers.values()) {
       if (id === nodeId || fenced || this.#senders.has(id)) continue;

@@ -7,8 +7,8 @@ import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
-import { NO_MEMBER } from '@relevo/groups/group-service';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
+import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { LagHistory } from '@relevo/groups/lag-history';
 import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
@@ -17,23 +17,23 @@ import type {
   GroupLag,
   GroupOffset,
   ResourceUse,
-  TopicLogs,
-  WrongClock,
+  TopicLogOffsetsAndSizes,
+  SkewedMachineClock,
 } from '@relevo/node/peers/calls/inspection';
 import {
-  OVERVIEW_DISKS,
-  OVERVIEW_LAGS,
-  OVERVIEW_LOGS,
-  OVERVIEW_OFFSETS,
-  OVERVIEW_SETTINGS,
+  DISK_USAGE_OVERVIEW_CALL,
+  GROUP_LAG_OVERVIEW_CALL,
+  LOG_SIZES_OVERVIEW_CALL,
+  GROUP_OFFSETS_OVERVIEW_CALL,
+  BROKER_SETTINGS_OVERVIEW_CALL,
 } from '@relevo/node/peers/calls/inspection';
-import type { CallDefinition } from '@relevo/node/peers/calls/schema';
+import type { BrokerCallDefinition } from '@relevo/node/peers/calls/schema';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import type { Caller } from '@relevo/services/core/caller';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
-import { currentOverloads, type OverloadDeps } from '@relevo/services/core/overloads';
+import { currentBrokerOverloads, type OverloadDeps } from '@relevo/services/core/overloads';
 
 const DEADLINE_MS = 1_500;
 
@@ -63,12 +63,12 @@ export interface ClusterOverviewDeps extends TopicLookupDeps, OverloadDeps {
   readonly logs: LogDirs;
   readonly groups: GroupCoordinatorAccess;
   readonly lagHistory: LagHistory;
-  readonly wrongClocks: () => readonly WrongClock[];
+  readonly wrongClocks: () => readonly SkewedMachineClock[];
 }
 
 export class ClusterOverview {
   readonly #deps: ClusterOverviewDeps;
-  readonly #logs: AskAll<readonly string[], readonly TopicLogs[]>;
+  readonly #logs: AskAll<readonly string[], readonly TopicLogOffsetsAndSizes[]>;
   readonly #resources: AskAll<undefined, ResourceUse>;
   readonly #lags: AskAll<string | undefined, readonly GroupLag[]>;
   readonly #offsets: AskAll<string, readonly GroupOffset[]>;
@@ -76,22 +76,22 @@ export class ClusterOverview {
 
   constructor(deps: ClusterOverviewDeps) {
     this.#deps = deps;
-    this.#logs = this.#define(OVERVIEW_LOGS, async (topics) => logsHere(deps, topics));
-    this.#resources = this.#define(OVERVIEW_DISKS, async () => ({
+    this.#logs = this.#define(LOG_SIZES_OVERVIEW_CALL, async (topics) => logsHere(deps, topics));
+    this.#resources = this.#define(DISK_USAGE_OVERVIEW_CALL, async () => ({
       ...diskHere(deps),
-      overloads: currentOverloads(deps),
+      overloads: currentBrokerOverloads(deps),
       wrongClocks: deps.wrongClocks(),
     }));
-    this.#lags = this.#define(OVERVIEW_LAGS, async (group) => lagsHere(deps, group));
-    this.#offsets = this.#define(OVERVIEW_OFFSETS, (topic) => offsetsHere(deps, topic));
-    this.#settings = deps.brokerCalls.define(OVERVIEW_SETTINGS, (id) =>
+    this.#lags = this.#define(GROUP_LAG_OVERVIEW_CALL, async (group) => lagsHere(deps, group));
+    this.#offsets = this.#define(GROUP_OFFSETS_OVERVIEW_CALL, (topic) => offsetsHere(deps, topic));
+    this.#settings = deps.brokerCalls.define(BROKER_SETTINGS_OVERVIEW_CALL, (id) =>
       deps.brokerSettings.describe(INTERNAL_CALLER, id),
     );
   }
 
   /** If a topic is a read-only copy from another cluster, returns its mirror's name. Does no authorization. */
   mirrorOf({ id }: { readonly id: Uuid }): string | undefined {
-    return readOnlyTopic(this.#deps.image(), id)?.mirror || undefined;
+    return unpromotedMirrorTopic(this.#deps.image(), id)?.mirror || undefined;
   }
 
   /**
@@ -101,7 +101,7 @@ export class ClusterOverview {
   async logs(caller: Caller, topics: readonly string[] = []): Promise<LogStatsLookup> {
     const { access } = this.#deps;
     const hasSizes = access.allows(caller, 'describeCluster', 'cluster');
-    const isVisible = ([topic]: TopicLogs): boolean =>
+    const isVisible = ([topic]: TopicLogOffsetsAndSizes): boolean =>
       access.allows(caller, 'listOffsets', 'topic', topic);
     const { answers } = await this.#logs(topics);
     // Wait for this client's turn on the event loop. Many requests can share the query above, and
@@ -169,7 +169,7 @@ export class ClusterOverview {
   }
 
   #define<Request, Response>(
-    declared: CallDefinition<Request, Response>,
+    declared: BrokerCallDefinition<Request, Response>,
     handler: (request: Request) => Promise<Response>,
   ): AskAll<Request, Response> {
     // These calls get their own stream between brokers (a lane). A missed deadline can close that
@@ -205,7 +205,10 @@ function inRounds<Request, Response>(ask: AskAll<Request, Response>): AskAll<Req
   return join;
 }
 
-const logsHere = ({ logs }: ClusterOverviewDeps, topics: readonly string[]): TopicLogs[] =>
+const logsHere = (
+  { logs }: ClusterOverviewDeps,
+  topics: readonly string[],
+): TopicLogOffsetsAndSizes[] =>
   logs
     .describe(INTERNAL_CALLER, topics)
     .topics.map(({ topic, partitions }) => [
@@ -244,7 +247,7 @@ async function offsetsHere({ groups }: ClusterOverviewDeps, topic: string): Prom
     const offsets = await groups.callHere('fetchOffsets', {
       group,
       topics: undefined,
-      ...NO_MEMBER,
+      ...NO_GROUP_MEMBERSHIP,
     });
     return offsets.filter((at) => at.topic === topic).map((at) => ({ group, ...at }));
   });

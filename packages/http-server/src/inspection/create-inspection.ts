@@ -46,7 +46,9 @@ type Deps = ClusterActivityDeps &
   RecordSearchDeps &
   TopicConsumersDeps;
 
-export function createInspection(below: Omit<Deps, keyof InspectionServices>): InspectionServices {
+export function createInspectionServices(
+  below: Omit<Deps, keyof InspectionServices>,
+): InspectionServices {
   const deps = {
     ...below,
     scanner: new RecordScanner(below),

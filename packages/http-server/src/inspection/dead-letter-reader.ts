@@ -1,17 +1,17 @@
 /** Lists and summarizes the records in a dead-letter topic, and looks them up by the original record that failed. */
 import type { Clock } from '@relevo/base/ports';
-import { parseDeadLetterHeaders, errorIdOf } from '@relevo/client-core/work/dead-letter';
+import { parseDeadLetterHeaders, deadLetterErrorId } from '@relevo/client-core/work/dead-letter';
 import type { DeadLetter } from '@relevo/client-core/work/dead-letter';
 import { isRedriveId } from '@relevo/client-core/work/redrive-id';
-import { RedrivePosition, matchesError } from '@relevo/client-core/work/redrive-position';
+import { RedrivePosition, matchesDeadLetterError } from '@relevo/client-core/work/redrive-position';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { Caller } from '@relevo/services/core/caller';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
-import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
-import { PAGE_BYTES } from '../stateless/record-pager.ts';
+import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { DecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
 import type { ClusterOverview } from './cluster-overview.ts';
 import {
@@ -20,9 +20,9 @@ import {
   openTransactionWarning,
 } from './redrive-positions.ts';
 import type { RedrivePositionsDeps } from './redrive-positions.ts';
-import { errorFilterOf } from './redrive-batches.ts';
+import { deadLetterErrorFilterOf } from './redrive-batches.ts';
 import type { RedriveSelection } from './redrive-batches.ts';
-import type { Scan, RecordScanner } from './record-scanner.ts';
+import type { PartitionRecordScan, RecordScanner } from './record-scanner.ts';
 
 const SCAN_MS = 1_500;
 const ERRORS_MAX = 500;
@@ -83,7 +83,7 @@ interface LetterPage {
 }
 
 interface Waiting {
-  readonly scans: readonly Scan[];
+  readonly scans: readonly PartitionRecordScan[];
   readonly isWaiting: (letter: DeadLetter, record: ConsumedRecord) => boolean;
   readonly hasAllPositions: boolean;
 }
@@ -114,7 +114,7 @@ export class DeadLetterReader {
       if (!error.includes(request.errorContains ?? '') || !isWaiting(letter, record)) return true;
       const { partition, offset, timestampMs } = record;
       totals.set(group, (totals.get(group) ?? 0) + 1);
-      const errorId = errorIdOf(letter);
+      const errorId = deadLetterErrorId(letter);
       const key = errorId + group;
       const summary = errors.get(key) ?? {
         group,
@@ -158,21 +158,24 @@ export class DeadLetterReader {
   async read(caller: Caller, request: LettersRequest): Promise<LetterPage> {
     const { from, limit, reservation } = request;
     const topic = await this.#deps.pages.open(caller, request.topic, from?.topicId);
-    const filter = errorFilterOf(request);
+    const filter = deadLetterErrorFilterOf(request);
     const { scans, isWaiting } = await this.#waiting(topic, request.group);
     const unread = scans.slice(from?.partition);
     if (unread[0] !== undefined) unread[0].to = Math.max(unread[0].to, from?.offset ?? 0);
     const letters: LetterPage['letters'] = [];
     let bytes = 0;
     const rest = await this.#each(unread, (letter, found) => {
-      if (!isWaiting(letter, found) || (filter !== undefined && !matchesError(filter, letter)))
+      if (
+        !isWaiting(letter, found) ||
+        (filter !== undefined && !matchesDeadLetterError(filter, letter))
+      )
         return true;
       // The record is copied, because a view would keep its whole batch in memory.
       const record = copyRecord({ ...found, headers: letter.headers });
       letters.push({ letter: { ...letter, headers: record.headers }, record });
-      bytes += maxEncodedSize(found);
+      bytes += maxEncodedRecordBytes(found);
       reservation.set(bytes);
-      return letters.length < limit && bytes < PAGE_BYTES;
+      return letters.length < limit && bytes < RECORD_PAGE_BYTES;
     });
     const stored = letters.map(({ record }) => record);
     const decoded = await this.#deps.recordCodec.decode(caller, stored, request);
@@ -236,7 +239,7 @@ export class DeadLetterReader {
     };
   }
 
-  async #wholeTopic(topic: LiveTopic): Promise<Scan[]> {
+  async #wholeTopic(topic: LiveTopic): Promise<PartitionRecordScan[]> {
     const ranges = await this.#deps.pages.ranges(topic, 'earliest');
     return ranges.map((range) => ({ ...range, topicId: topic.id, to: range.from, bytes: 0 }));
   }
@@ -246,9 +249,9 @@ export class DeadLetterReader {
    * or time runs out. Returns the first range that was not read to its end, if any.
    */
   async #each(
-    scans: readonly Scan[],
+    scans: readonly PartitionRecordScan[],
     see: (letter: DeadLetter, record: ConsumedRecord) => boolean,
-  ): Promise<Scan | undefined> {
+  ): Promise<PartitionRecordScan | undefined> {
     const { clock, scanner } = this.#deps;
     const untilMs = clock.monotonicMs() + SCAN_MS;
     const visit = (record: ConsumedRecord): boolean => {

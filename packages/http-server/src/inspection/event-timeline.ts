@@ -1,6 +1,6 @@
 /** Turns changes of the metadata into events for people. Changes of one kind that follow each other closely become one event. */
 import { NO_BROKER } from '@relevo/base/ids';
-import { isEligible } from '@relevo/controller/image';
+import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
@@ -9,7 +9,7 @@ import type { ClusterEvent, EventKind } from '@relevo/node/peers/calls/inspectio
 const EVENTS_MAX = 500;
 const TOGETHER_MS = 3_000;
 
-export interface DescribedEvent {
+export interface DescribedClusterEvent {
   readonly timeMs: number;
   readonly level: 'info' | 'good' | 'warning' | 'bad';
   readonly text: string;
@@ -22,7 +22,7 @@ const moved = (count: number, more = ''): string =>
   count === 0 ? '' : `; ${some(count, 'leader')} moved${more}`;
 
 const WORDS: Readonly<
-  Record<EventKind, readonly [DescribedEvent['level'], (event: ClusterEvent) => string]>
+  Record<EventKind, readonly [DescribedClusterEvent['level'], (event: ClusterEvent) => string]>
 > = {
   died: [
     'bad',
@@ -53,7 +53,7 @@ const WORDS: Readonly<
   moved: ['info', ({ count }) => `${some(count, 'move')} ended`],
 };
 
-export function describeEvent(event: ClusterEvent): DescribedEvent {
+export function describeClusterEvent(event: ClusterEvent): DescribedClusterEvent {
   const [level, words] = WORDS[event.kind];
   return { timeMs: event.timeMs, level, text: words(event) };
 }
@@ -121,11 +121,11 @@ export class EventTimeline {
       return this.#count(after.move ? 'moving' : 'moved', NO_BROKER);
     for (const replica of after.replicas) {
       const isInSync = after.isr.includes(replica);
-      if (isInSync !== before.isr.includes(replica) && isEligible(image, replica))
+      if (isInSync !== before.isr.includes(replica) && isBrokerEligibleToLead(image, replica))
         this.#count(isInSync ? 'caughtUp' : 'behind', replica);
     }
     if (before.leader === after.leader || before.leader === NO_BROKER) return;
-    const departure = isEligible(image, before.leader)
+    const departure = isBrokerEligibleToLead(image, before.leader)
       ? undefined
       : this.#departures.get(before.leader);
     if (after.leader === NO_BROKER) this.#count('offline', NO_BROKER);

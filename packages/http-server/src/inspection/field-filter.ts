@@ -6,7 +6,7 @@ import { utf8Decode } from '@relevo/base/bytes';
 import type { SearchFilter } from '@relevo/node/peers/calls/search';
 import { ExactNumber, decimalOf, isJsonObject, parseExactJson } from '@relevo/schema/exact-json';
 import type { Json } from '@relevo/schema/exact-json';
-import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
+import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
 
 const VALUES_MAX = 250_000;
@@ -22,10 +22,14 @@ export function jsonFieldEquals(
 ): boolean | string {
   const json = decoded?.value?.json ?? (value && utf8Decode(value)) ?? '';
   if (!/^\s*[[{]/.test(json)) return false;
-  if (json.length > PAYLOAD_BYTES_MAX)
-    return `the filter "field" reads at most ${PAYLOAD_BYTES_MAX} characters of JSON: use "text"`;
+  if (json.length > SCHEMA_PAYLOAD_BYTES_MAX)
+    return `the filter "field" reads at most ${SCHEMA_PAYLOAD_BYTES_MAX} characters of JSON: use "text"`;
   try {
-    return contains(parseExactJson(json, DEPTH_MAX, VALUES_MAX), `${field.path}.`, field.value);
+    return contains(
+      parseExactJson(json, SCHEMA_NESTING_DEPTH_MAX, VALUES_MAX),
+      `${field.path}.`,
+      field.value,
+    );
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
     return `the filter "field" cannot read the JSON: ${error.message}`;

@@ -2,11 +2,11 @@
 import { ApiError } from '@relevo/base/errors';
 import type { GroupAdmin } from '@relevo/groups/group-admin';
 import type { GroupService } from '@relevo/groups/group-service';
-import type { OffsetReset, ResetPartition } from '@relevo/groups/reset-planner';
+import type { OffsetReset, PartitionOffsetResetPlan } from '@relevo/groups/reset-planner';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 
 export interface GroupChangesDeps extends RetryDeps {
@@ -27,7 +27,7 @@ export class GroupChanges {
     caller: Caller,
     reset: OffsetReset,
     signal: AbortSignal,
-  ): Promise<readonly ResetPartition[]> {
+  ): Promise<readonly PartitionOffsetResetPlan[]> {
     await this.#untilServed(caller, reset.group, signal);
     return this.#deps.groupAdmin.reset(caller, reset);
   }
@@ -51,7 +51,7 @@ export class GroupChanges {
     const { access, groupService } = this.#deps;
     if (!access.allows(caller, 'describeGroup', 'group', group)) return;
     const describe = (): Promise<unknown> => groupService.call(caller, 'describeGroup', { group });
-    await withRetries(this.#deps, describe, signal).catch((error: unknown) => {
+    await withFailoverRetries(this.#deps, describe, signal).catch((error: unknown) => {
       if (!(error instanceof ApiError) || error.retriable) throw error;
     });
   }

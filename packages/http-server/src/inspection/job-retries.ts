@@ -20,7 +20,7 @@ import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
 import type { ShareIo } from '@relevo/queues/shares/share-io';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
 import type { IdempotentSends } from '@relevo/services/relay/idempotent-sends';
 import { openTransactionWarning } from './redrive-positions.ts';
@@ -69,7 +69,7 @@ export class JobRetries {
   async retry(caller: Caller, { group, topic, partition, offset }: Retry): Promise<Copy> {
     const job = { group, topic, partition, offset };
     const at = await this.#deps.queues.admitRetry(caller, job);
-    const copy = withRetries(this.#deps, () => this.#attempt(caller, job, at));
+    const copy = withFailoverRetries(this.#deps, () => this.#attempt(caller, job, at));
     return this.#deps.access.audited(caller, 'retryJob', job, copy);
   }
 

@@ -11,9 +11,9 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
-import { PAGE_BYTES } from '../stateless/record-pager.ts';
+import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import { mergeSkippedRanges, skippedRange, skippedPartition } from '../stateless/skipped.ts';
 import type { RecordScanner } from './record-scanner.ts';
@@ -34,7 +34,7 @@ const COUNT_BUDGET_MS = 2_000;
  */
 const LATE_OFFSETS = 2_000;
 
-export interface NewestRequest {
+export interface NewestRecordsRequest {
   readonly topic: LiveTopic;
   /**
    * The offset before which records are read, by partition. It may be beyond the end of the log.
@@ -45,13 +45,13 @@ export interface NewestRequest {
   readonly reservation: MemoryReservation;
 }
 
-export interface NewestPage extends Pick<NewestRequest, 'ends'> {
+export interface NewestRecordsPage extends Pick<NewestRecordsRequest, 'ends'> {
   readonly records: readonly ConsumedRecord[];
   readonly skipped: readonly SkippedRange[];
   readonly hasMore: boolean;
 }
 
-export interface LastRange extends OffsetRange {
+export interface LastRecordsRange extends OffsetRange {
   readonly isExact: boolean;
 }
 
@@ -76,7 +76,7 @@ interface Tail {
   hasFailed?: true;
 }
 
-interface Reading extends Pick<NewestRequest, 'topic' | 'beforeMs'> {
+interface Reading extends Pick<NewestRecordsRequest, 'topic' | 'beforeMs'> {
   /** The most bytes of records that one partition buffers. */
   readonly bytesMax: number;
   readonly upTo?: ReadIsolation;
@@ -91,14 +91,14 @@ export class NewestRecords {
     this.#deps = deps;
   }
 
-  async read(caller: Caller, request: NewestRequest): Promise<NewestPage> {
+  async read(caller: Caller, request: NewestRecordsRequest): Promise<NewestRecordsPage> {
     const { access, clock } = this.#deps;
     access.check(caller, 'fetch', 'topic', request.topic.name);
     const { tails, skipped } = await this.#locate(request);
     const reading = {
       ...request,
       skipped,
-      bytesMax: PAGE_BYTES / request.ends.size,
+      bytesMax: RECORD_PAGE_BYTES / request.ends.size,
       deadlineMs: clock.monotonicMs() + BUDGET_MS,
     };
     let candidates: Tail[] = [];
@@ -108,12 +108,12 @@ export class NewestRecords {
       candidates = thoseThatFit([...candidates, ...some]);
     }
     const records: ConsumedRecord[] = [];
-    for (let bytes = 0; records.length < request.limit && bytes < PAGE_BYTES;) {
+    for (let bytes = 0; records.length < request.limit && bytes < RECORD_PAGE_BYTES;) {
       const [tail] = candidates.sort(newestFirst);
       const record = tail?.records.pop();
       if (tail === undefined || record === undefined) break;
       records.push(record);
-      request.reservation.set((bytes += maxEncodedSize(record)));
+      request.reservation.set((bytes += maxEncodedRecordBytes(record)));
       await this.#fill(tail, reading);
     }
     for (const tail of tails) putBack(tail);
@@ -137,16 +137,16 @@ export class NewestRecords {
     ranges: readonly OffsetRange[],
     count: number,
     upTo: ReadIsolation,
-  ): Promise<LastRange[]> {
+  ): Promise<LastRecordsRange[]> {
     const reading = {
       topic,
       upTo,
       beforeMs: undefined,
       skipped: [],
-      bytesMax: PAGE_BYTES / Math.min(ranges.length, PARALLEL_READS),
+      bytesMax: RECORD_PAGE_BYTES / Math.min(ranges.length, PARALLEL_READS),
       deadlineMs: this.#deps.clock.monotonicMs() + COUNT_BUDGET_MS,
     };
-    const narrowed: LastRange[] = [];
+    const narrowed: LastRecordsRange[] = [];
     for (let at = 0; at < ranges.length; at += PARALLEL_READS) {
       const some = ranges.slice(at, at + PARALLEL_READS);
       narrowed.push(...(await Promise.all(some.map((one) => this.#last(one, count, reading)))));
@@ -154,7 +154,7 @@ export class NewestRecords {
     return narrowed;
   }
 
-  async #last(range: OffsetRange, count: number, reading: Reading): Promise<LastRange> {
+  async #last(range: OffsetRange, count: number, reading: Reading): Promise<LastRecordsRange> {
     const tail: Tail = { ...range, window: Math.min(count, WINDOW_OFFSETS.max), records: [] };
     let left = count;
     while (left > 0 && left < tail.end - tail.from) {
@@ -171,7 +171,7 @@ export class NewestRecords {
     topic,
     ends,
     beforeMs,
-  }: NewestRequest): Promise<{ tails: Tail[]; skipped: SkippedRange[] }> {
+  }: NewestRecordsRequest): Promise<{ tails: Tail[]; skipped: SkippedRange[] }> {
     const { pages, offsets } = this.#deps;
     const { ranges, skipped } = await pages.readable(topic, 'earliest', [...ends.keys()]);
     const tails = await Promise.all(
@@ -234,13 +234,13 @@ export class NewestRecords {
       for (const record of read.records) {
         if (record.offset >= end || record.timestampMs >= beforeMs) continue;
         kept.push(copyRecord(record));
-        bytes += maxEncodedSize(record);
+        bytes += maxEncodedRecordBytes(record);
       }
       // Drop the oldest records until the rest fit into this partition's share of the page size.
       // The dropped offsets count as unread again.
       for (let [first] = kept; first && kept.length > 1 && bytes > bytesMax; [first] = kept) {
         kept.shift();
-        bytes -= maxEncodedSize(first);
+        bytes -= maxEncodedRecordBytes(first);
         start = first.offset + 1;
       }
     }
@@ -278,7 +278,7 @@ function thoseThatFit(tails: Tail[]): Tail[] {
   let bytes = 0;
   const full = tails.sort(newestFirst).findIndex(({ records }) => {
     const last = records.at(-1);
-    return (bytes += last ? maxEncodedSize(last) : 0) >= PAGE_BYTES;
+    return (bytes += last ? maxEncodedRecordBytes(last) : 0) >= RECORD_PAGE_BYTES;
   });
   if (full >= 0) for (const tail of tails.splice(full + 1)) putBack(tail);
   return tails;

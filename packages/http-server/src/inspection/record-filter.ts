@@ -6,13 +6,13 @@ import type { SearchFilter } from '@relevo/node/peers/calls/search';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedKeyOrValue, DecodedRecord } from '../stateless/record-codec.ts';
 import { jsonFieldEquals } from './field-filter.ts';
-import type { ScanVisitor } from './record-scanner.ts';
+import type { RecordScanVisitor } from './record-scanner.ts';
 
 const BACKSLASH = 0x5c;
 const QUOTE_OR_ESCAPE = /"|\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;
 const INTEGER_OR_UUID = /^(-?\d{1,19}|[\da-f-]{36})$/;
 
-export interface RecordMatcher extends Pick<ScanVisitor, 'guard'> {
+export interface RecordMatcher extends Pick<RecordScanVisitor, 'guard'> {
   /** Whether the record matches. If the filter fails on it, returns a string that says why. */
   readonly matches: (record: DecodedRecord) => boolean | string;
 }

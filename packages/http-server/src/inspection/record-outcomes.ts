@@ -10,13 +10,13 @@ import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { FetchedBatches } from '@relevo/node/peers/leaders';
 import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
 import type { ShareIo } from '@relevo/queues/shares/share-io';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
 import type { TransactionAdmin } from '@relevo/transactions/services/transaction-admin';
-import { checkPartition } from '../stateless/record-pager.ts';
+import { checkTopicHasPartition } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import type { DeadLetterReader, FoundDeadLetter } from './dead-letter-reader.ts';
 import type { ClusterOverview } from './cluster-overview.ts';
@@ -74,7 +74,7 @@ export class RecordOutcomes {
     const { access, pages, scanner, overview } = this.#deps;
     const { partition, offset } = request;
     const topic = await pages.open(caller, request.topic);
-    checkPartition(topic, partition);
+    checkTopicHasPartition(topic, partition);
     const at = { topicId: topic.id, partition };
     const fetched = await scanner.read(at, offset, 'committed').catch((error: unknown) => {
       if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
@@ -129,7 +129,7 @@ export class RecordOutcomes {
     const [known] = (await transactionAdmin.list(caller, { producerIds: [producerId] }))
       .transactions;
     const { batches, aborted } = await scanner.read(fetched, offset, 'stable');
-    const ended = new BatchFilter(aborted).isAborted(header) ? 'aborted' : 'committed';
+    const ended = new ReadBatchFilter(aborted).isAborted(header) ? 'aborted' : 'committed';
     const isOpen = known?.state === 'Ongoing' && known.producerEpoch === header.producerEpoch;
     return {
       state: batches.length > 0 ? ended : isOpen ? 'open' : 'unknown',

@@ -34,7 +34,7 @@ const PAUSE_FACTOR = { busy: 11, idle: 0.5 };
 const BUSY_MS = 1_000;
 const SCANS_MAX = 32;
 
-export interface Scan extends PartitionAddress {
+export interface PartitionRecordScan extends PartitionAddress {
   readonly end: number;
   /** The next offset to read. It advances during the scan, so after an error it shows how far the scan got. */
   to: number;
@@ -43,7 +43,7 @@ export interface Scan extends PartitionAddress {
   readonly upTo?: ReadIsolation | undefined;
 }
 
-export interface ScanVisitor {
+export interface RecordScanVisitor {
   /**
    * The deadline of the scan, on the monotonic clock. The first time slice runs anyway, so that
    * every call makes progress.
@@ -95,7 +95,7 @@ export class RecordScanner {
    * Passes records to the visitor, from the offset that the scan has reached (`scan.to`) up to
    * `scan.end`. Returns false if the visitor has stopped the scan, or the scan has run out of time.
    */
-  async scan(scan: Scan, visitor: ScanVisitor): Promise<boolean> {
+  async scan(scan: PartitionRecordScan, visitor: RecordScanVisitor): Promise<boolean> {
     if (this.#scans >= SCANS_MAX)
       throw new ApiError(
         'THROTTLED',
@@ -131,17 +131,17 @@ export class RecordScanner {
   }
 
   /** Reads and decodes a scan's next batches, without throttling. They may extend past the scan's end offset. */
-  async next(scan: Scan): Promise<Decoded> {
+  async next(scan: PartitionRecordScan): Promise<Decoded> {
     return this.#decodeNext(scan, await this.#readNext(scan));
   }
 
-  async #readNext(scan: Scan): Promise<FetchedBatches> {
+  async #readNext(scan: PartitionRecordScan): Promise<FetchedBatches> {
     const fetched = await this.read(scan, scan.to, scan.upTo ?? 'stable', READ_BYTES);
     scan.bytes += fetched.batches.length;
     return fetched;
   }
 
-  async #decodeNext(scan: Scan, fetched: FetchedBatches): Promise<Decoded> {
+  async #decodeNext(scan: PartitionRecordScan, fetched: FetchedBatches): Promise<Decoded> {
     const decoded = await this.decode(fetched, scan.to, scan.end);
     if (decoded.next !== scan.to) return decoded;
     throw new ApiError(
@@ -188,8 +188,8 @@ export class RecordScanner {
   }
 
   async #step(
-    scan: Scan,
-    { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: ScanVisitor,
+    scan: PartitionRecordScan,
+    { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: RecordScanVisitor,
   ): Promise<boolean> {
     const { clock } = this.#deps;
     // Scans pause after each read to limit their CPU use. Cap that pause by the size of the read: a

@@ -6,13 +6,13 @@
 import { ApiError } from '@relevo/base/errors';
 import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { FailedRecord } from '@relevo/client-core/work/job-copy';
-import { matchesError } from '@relevo/client-core/work/redrive-position';
-import type { ErrorFilter } from '@relevo/client-core/work/redrive-position';
+import { matchesDeadLetterError } from '@relevo/client-core/work/redrive-position';
+import type { DeadLetterErrorFilter } from '@relevo/client-core/work/redrive-position';
 import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
-import { PAGE_BYTES } from '../stateless/record-pager.ts';
+import { RECORD_PAGE_BYTES } from '../stateless/record-pager.ts';
 import type { RedriveBacklog } from './redrive-positions.ts';
 import type { RecordScanner } from './record-scanner.ts';
 
@@ -41,11 +41,11 @@ export interface RedriveSelection {
 /** One batch of dead-letter records to resend, keyed by the topic that they originally came from. */
 export type RedriveBatch = ReadonlyMap<string, readonly FailedRecord[]>;
 
-export function errorFilterOf({
+export function deadLetterErrorFilterOf({
   errorId,
   errorContains,
   letters,
-}: Omit<RedriveSelection, 'group'>): ErrorFilter | undefined {
+}: Omit<RedriveSelection, 'group'>): DeadLetterErrorFilter | undefined {
   if ([errorId, errorContains, letters].filter((given) => given !== undefined).length > 1)
     throw new ApiError('INVALID_REQUEST', 'give only one of errorId, errorContains and letters');
   if (errorId !== undefined) return `=${errorId}`;
@@ -55,7 +55,7 @@ export function errorFilterOf({
 export class RedriveBatches {
   readonly #backlog: RedriveBacklog;
   readonly #group: string;
-  readonly #filter: ErrorFilter | undefined;
+  readonly #filter: DeadLetterErrorFilter | undefined;
   readonly #offsets: readonly number[] | undefined;
   /**
    * The offset of the first dead-letter record that was skipped instead of resent. The committed
@@ -71,7 +71,7 @@ export class RedriveBatches {
     this.#targets = targets;
     this.#backlog = backlog;
     this.#group = selection.group;
-    this.#filter = errorFilterOf(selection);
+    this.#filter = deadLetterErrorFilterOf(selection);
     this.#offsets = selection.letters
       ?.filter((at) => at.partition === scan.partition && !position.coversOffset(at.offset))
       .map(({ offset }) => offset)
@@ -99,7 +99,8 @@ export class RedriveBatches {
       const letter = parseDeadLetterHeaders(record);
       if (letter?.group !== this.#group || position.isSettled(offset, letter)) return true;
       const isChosen =
-        this.#offsets?.includes(offset) ?? (filter === undefined || matchesError(filter, letter));
+        this.#offsets?.includes(offset) ??
+        (filter === undefined || matchesDeadLetterError(filter, letter));
       if (!isChosen || !this.#targets.admit(letter)) {
         this.#hasWithheld ||= isChosen;
         this.#firstSkipped ??= offset;
@@ -109,8 +110,8 @@ export class RedriveBatches {
       const jobs = step.get(letter.topic) ?? [];
       jobs.push({ ...letter, key, value, headers });
       step.set(letter.topic, jobs);
-      bytes += maxEncodedSize(record);
-      return taken.push(offset) < limit && bytes < PAGE_BYTES;
+      bytes += maxEncodedRecordBytes(record);
+      return taken.push(offset) < limit && bytes < RECORD_PAGE_BYTES;
     };
     if (this.#firstSkipped !== undefined) scan.to = this.#nextCandidate(scan.to);
     await scanner.scan(scan, { untilMs, visit });

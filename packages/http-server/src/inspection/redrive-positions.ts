@@ -6,11 +6,11 @@ import { ApiError } from '@relevo/base/errors';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
 import type { LiveTopic } from '@relevo/controller/image';
-import { NO_MEMBER } from '@relevo/groups/group-service';
+import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
 import type { RecordPager } from '../stateless/record-pager.ts';
-import type { Scan } from './record-scanner.ts';
+import type { PartitionRecordScan } from './record-scanner.ts';
 
 export interface RedrivePositionsDeps {
   readonly groups: GroupCoordinatorAccess;
@@ -23,7 +23,7 @@ export interface RedrivePositionsDeps {
  */
 export interface RedriveBacklog {
   readonly position: RedrivePosition;
-  readonly scan: Scan;
+  readonly scan: PartitionRecordScan;
 }
 
 /**
@@ -44,7 +44,7 @@ export async function redriveBacklogs(
   { requireStable = false }: { readonly requireStable?: boolean } = {},
 ): Promise<RedriveBacklog[]> {
   const offsets = await groups.call('fetchOffsets', {
-    ...NO_MEMBER,
+    ...NO_GROUP_MEMBERSHIP,
     group: redriveProgressGroupId(topic, group),
     topics: [{ topic: topic.name, partitions: [...topic.partitions.keys()] }],
     requireStable,
@@ -65,7 +65,7 @@ export async function redriveBacklogs(
  * watermarks before the scans' end offsets, or records appended in between would seem hidden.
  */
 export function openTransactionWarning(
-  scans: readonly Scan[],
+  scans: readonly PartitionRecordScan[],
   written: readonly OffsetRange[],
 ): string | undefined {
   const scan = scans.find(({ partition, end }) => end < (written[partition]?.end ?? 0));

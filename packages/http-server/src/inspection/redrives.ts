@@ -14,20 +14,23 @@ import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import {
   METADATA_VERSION,
   REDRIVE_MARKS_LEVEL,
-  levelOf,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import type { CommitInTransaction, OffsetRefusal } from '@relevo/coordination/groups/group-calls';
-import type { ClaimedProducer } from '@relevo/coordination/transactions/transaction-calls';
-import { NO_MEMBER } from '@relevo/groups/group-service';
+import type {
+  CommitInTransaction,
+  OffsetCommitRefusal,
+} from '@relevo/coordination/groups/group-calls';
+import type { ClaimedProducerIdentity } from '@relevo/coordination/transactions/transaction-calls';
+import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { REDRIVE_COMMIT } from '@relevo/node/peers/calls/groups';
+import { REDRIVE_OFFSET_COMMIT_CALL } from '@relevo/node/peers/calls/groups';
 import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { buildBatch } from '@relevo/services/relay/partition-writes';
@@ -35,11 +38,11 @@ import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { Relay } from '@relevo/services/relay/relay';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import { defineCoordinatorCall } from '../stateless/http-group-consumer.ts';
-import { checkPartition } from '../stateless/record-pager.ts';
+import { checkTopicHasPartition } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import { redriveBacklogs, redriveProgressGroupId } from './redrive-positions.ts';
 import type { RedriveBacklog } from './redrive-positions.ts';
-import { RedriveBatches, errorFilterOf } from './redrive-batches.ts';
+import { RedriveBatches, deadLetterErrorFilterOf } from './redrive-batches.ts';
 import type { RedriveSelection, RedriveBatch } from './redrive-batches.ts';
 import type { RecordScanner } from './record-scanner.ts';
 
@@ -88,11 +91,13 @@ export class RedriveService {
   readonly #deps: RedriveServiceDeps;
   /** The latest redrive (resend of dead letters) per transactional id. The next one waits for this promise. */
   readonly #latest = new Map<string, Promise<unknown>>();
-  readonly #commitPosition: (commit: CommitInTransaction) => Promise<readonly OffsetRefusal[]>;
+  readonly #commitPosition: (
+    commit: CommitInTransaction,
+  ) => Promise<readonly OffsetCommitRefusal[]>;
 
   constructor(deps: RedriveServiceDeps) {
     this.#deps = deps;
-    this.#commitPosition = defineCoordinatorCall(deps, REDRIVE_COMMIT, (commit) =>
+    this.#commitPosition = defineCoordinatorCall(deps, REDRIVE_OFFSET_COMMIT_CALL, (commit) =>
       deps.transactions.commitOffsets(INTERNAL_CALLER, commit, {
         transactionalId: commit.group,
         adds: true,
@@ -103,9 +108,12 @@ export class RedriveService {
   async run(caller: Caller, request: RedriveRequest): Promise<RedriveResult> {
     const { access, pages, image } = this.#deps;
     const topic = await pages.open(caller, request.topic);
-    for (const { partition } of request.letters ?? []) checkPartition(topic, partition);
-    const needsMarks = (errorFilterOf(request) ?? request.letters) !== undefined;
-    if (needsMarks && levelOf(image().features, METADATA_VERSION) < REDRIVE_MARKS_LEVEL)
+    for (const { partition } of request.letters ?? []) checkTopicHasPartition(topic, partition);
+    const needsMarks = (deadLetterErrorFilterOf(request) ?? request.letters) !== undefined;
+    if (
+      needsMarks &&
+      finalizedFeatureLevel(image().features, METADATA_VERSION) < REDRIVE_MARKS_LEVEL
+    )
       throw new ApiError(
         'UNSUPPORTED_VERSION',
         `choosing among dead letters needs metadata.version ${REDRIVE_MARKS_LEVEL}: finish the upgrade of all nodes first`,
@@ -159,11 +167,11 @@ export class RedriveService {
       timeoutMs: Math.min(TRANSACTION_MS, transactions.defaultTimeoutMs),
       current: undefined,
     };
-    let producer = await withRetries(this.#deps, () =>
+    let producer = await withFailoverRetries(this.#deps, () =>
       transactions.initProducer(caller, init, 'any'),
     );
     const end = async (result: 'commit' | 'abort'): Promise<void> => {
-      producer = await withRetries(this.#deps, () =>
+      producer = await withFailoverRetries(this.#deps, () =>
         transactions.end(caller, { ...producer, transactionalId, result, version: 2 }, 'any'),
       );
     };
@@ -176,7 +184,7 @@ export class RedriveService {
           { topic: topic.name, partition: scan.partition, leaderEpoch: -1, ...position.toCommit() },
         ];
         const [refusal] = await this.#commitPosition({
-          ...NO_MEMBER,
+          ...NO_GROUP_MEMBERSHIP,
           group: transactionalId,
           producer,
           offsets,
@@ -189,7 +197,9 @@ export class RedriveService {
             links.push(
               ...(await this.#write(caller, { ...producer, transactionalId }, name, records)),
             );
-        await withRetries(this.#deps, () => queues.copies.link(request.group, links, false));
+        await withFailoverRetries(this.#deps, () =>
+          queues.copies.link(request.group, links, false),
+        );
       } catch (error) {
         // If the abort fails too, the transaction's timeout aborts it.
         await Promise.allSettled([end('abort')]);
@@ -218,7 +228,7 @@ export class RedriveService {
   ): Promise<RedriveResult> {
     const { clock, scanner } = this.#deps;
     const backlogs = await this.#backlogs(topic, request);
-    const targets = await withRetries(this.#deps, () => this.#targets(request));
+    const targets = await withFailoverRetries(this.#deps, () => this.#targets(request));
     const untilMs = clock.monotonicMs() + REQUEST_MS;
     let left = request.limit ?? Infinity;
     let isComplete = true;
@@ -247,13 +257,13 @@ export class RedriveService {
     const read =
       ofQueue.length > 0
         ? ofQueue
-        : await groups.call('fetchOffsets', { ...NO_MEMBER, group, topics: undefined });
+        : await groups.call('fetchOffsets', { ...NO_GROUP_MEMBERSHIP, group, topics: undefined });
     return new RedriveTargets([...read.map(({ topic }) => topic), ...to]);
   }
 
   async #write(
     caller: Caller,
-    writer: ClaimedProducer,
+    writer: ClaimedProducerIdentity,
     name: string,
     jobs: readonly FailedRecord[],
   ): Promise<CopyLink[]> {
@@ -276,7 +286,7 @@ export class RedriveService {
       const at = { topicId: topic.id, partition: portion.partition };
       const baseSequence = sequences.get(at.partition) ?? 0;
       sequences.set(at.partition, baseSequence + portion.records.length);
-      const baseOffset = await withRetries(this.#deps, async () => {
+      const baseOffset = await withFailoverRetries(this.#deps, async () => {
         const batch = buildBatch([portion], { ...identity, baseSequence }, crc32c);
         const answer = await leaders.append(scanner.leaderOf(at), {
           ...at,
@@ -300,7 +310,7 @@ export class RedriveService {
     topic: LiveTopic,
     { group, execute, ends }: RedriveRequest,
   ): Promise<RedriveBacklog[]> {
-    const backlogs = await withRetries(this.#deps, () =>
+    const backlogs = await withFailoverRetries(this.#deps, () =>
       redriveBacklogs(this.#deps, topic, group, { requireStable: execute }),
     );
     if (ends === undefined) return backlogs;

@@ -24,15 +24,15 @@ import { partitionForKey } from '@relevo/record/murmur2';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
-import { PAGE_BYTES, checkPartition } from '../stateless/record-pager.ts';
-import { jsonBytesOf } from '../stateless/record-codec.ts';
+import { RECORD_PAGE_BYTES, checkTopicHasPartition } from '../stateless/record-pager.ts';
+import { decodedRecordJsonBytes } from '../stateless/record-codec.ts';
 import type { DecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
 import { mergeSkippedRanges, skippedRange } from '../stateless/skipped.ts';
 import { compileSearchFilter } from './record-filter.ts';
 import { FilterTimeoutError } from './record-scanner.ts';
-import type { RecordScanner, ScanVisitor } from './record-scanner.ts';
+import type { RecordScanner, RecordScanVisitor } from './record-scanner.ts';
 
 /** How long a leader may take to answer, beyond the time budget of the search. */
 const ANSWER_MS = 10_000;
@@ -145,7 +145,7 @@ export class RecordSearch {
     // search.
     const byLeader = new Map<BrokerId, SearchCoverage[]>([[this.#deps.nodeId, []]]);
     for (const range of covered.filter(({ to, end }) => to < end)) {
-      checkPartition(topic, range.partition);
+      checkTopicHasPartition(topic, range.partition);
       const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
       const broker = leader === NO_BROKER ? this.#deps.nodeId : leader;
       const led = byLeader.get(broker) ?? [];
@@ -169,7 +169,7 @@ export class RecordSearch {
   async #searchLocally(request: LeaderSearchRequest): Promise<SearchResult> {
     const { topic, topicId, filter, covered, limit, budgetMs, decodeAs } = request;
     const { clock, scanner, offsets, recordCodec } = this.#deps;
-    const prepare: ScanVisitor['prepare'] =
+    const prepare: RecordScanVisitor['prepare'] =
       decodeAs &&
       ((records, ms) =>
         recordCodec.decode(decodeAs, records, { topic, decode: true, budgetMs: ms }));
@@ -187,9 +187,9 @@ export class RecordSearch {
         const { decoded: _, ...stored } = record;
         // The record is copied, because a view would keep the whole read buffer in memory.
         found.records.push(copyRecord(stored));
-        bytes += maxEncodedSize(record) + jsonBytesOf(record);
+        bytes += maxEncodedRecordBytes(record) + decodedRecordJsonBytes(record);
       } else if (verdict !== false && found.celErrors++ === 0) found.celError = verdict;
-      return found.records.length < limit && bytes < PAGE_BYTES;
+      return found.records.length < limit && bytes < RECORD_PAGE_BYTES;
     };
     const onSkipped = (parts: readonly SkippedRange[]): void => void found.skipped.push(...parts);
     for (const range of covered) {

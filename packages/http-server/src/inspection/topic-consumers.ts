@@ -1,7 +1,10 @@
 /** Finds who reads a topic. Readers without a group leave no trace, so they are not found. */
 import { ApiError } from '@relevo/base/errors';
 import { totalLag, type PartitionLag, type TotalLag } from '@relevo/domain/group-lag';
-import { GROUP_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import {
+  PIPELINE_GROUP_SUFFIX,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
+} from '@relevo/domain/pipeline-status';
 import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
 import type { GroupAdmin } from '@relevo/groups/group-admin';
 import type { GroupService } from '@relevo/groups/group-service';
@@ -98,8 +101,11 @@ export class TopicConsumers {
   #identify(group: string, type: string): Pick<TopicConsumer, 'kind' | 'name'> {
     const { topicsByName } = this.#deps.image();
     if (type === 'share') return { kind: 'queue', name: group };
-    const pipeline = group.slice(0, -GROUP_SUFFIX.length);
-    if (group.endsWith(GROUP_SUFFIX) && topicsByName.has(pipeline + STATUS_SUFFIX))
+    const pipeline = group.slice(0, -PIPELINE_GROUP_SUFFIX.length);
+    if (
+      group.endsWith(PIPELINE_GROUP_SUFFIX) &&
+      topicsByName.has(pipeline + PIPELINE_STATUS_TOPIC_SUFFIX)
+    )
       return { kind: 'pipeline', name: pipeline };
     return {
       kind: topicsByName.has(group + TOPOLOGY_SUFFIX) ? 'application' : 'group',

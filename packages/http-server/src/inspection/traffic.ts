@@ -1,11 +1,14 @@
 /** Turns the counters of this broker into rates and latencies. */
-import type { Measured, Ports } from '@relevo/base/ports';
-import type { Traffic } from '@relevo/node/peers/calls/inspection';
+import type { MetricMeasurement, Ports } from '@relevo/base/ports';
+import type { TrafficRates } from '@relevo/node/peers/calls/inspection';
 
 /** Each call of the returned function gives the traffic since the last one. */
-export function trafficMeter({ clock, metrics }: Pick<Ports, 'clock' | 'metrics'>): () => Traffic {
+export function trafficMeter({
+  clock,
+  metrics,
+}: Pick<Ports, 'clock' | 'metrics'>): () => TrafficRates {
   const known = new Map<string, ReadonlyMap<string, number>>();
-  const growth = (name: string): Measured[] => {
+  const growth = (name: string): MetricMeasurement[] => {
     const before = known.get(name);
     const now = metrics.read?.(name) ?? [];
     known.set(name, new Map(now.map(({ labels, value }) => [JSON.stringify(labels), value])));
@@ -38,7 +41,7 @@ export function trafficMeter({ clock, metrics }: Pick<Ports, 'clock' | 'metrics'
  * Estimates a quantile from cumulative histogram buckets. It interpolates within a bucket, as
  * Prometheus does.
  */
-function quantileMs(buckets: readonly Measured[], part: number): number | undefined {
+function quantileMs(buckets: readonly MetricMeasurement[], part: number): number | undefined {
   const rank = part * (buckets.at(-1)?.value ?? 0);
   if (rank === 0) return undefined;
   let [lowMs, below] = [0, 0];

@@ -14,7 +14,7 @@ import type { TopicPurgerDeps } from './topic-purger.ts';
 import { SchemaRecordCodec } from './record-codec.ts';
 import type { SchemaRecordCodecDeps } from './record-codec.ts';
 
-export interface StatelessServices {
+export interface HttpConsumeServices {
   readonly recordCodec: SchemaRecordCodec;
   readonly pages: RecordPager;
   readonly purges: TopicPurger;
@@ -23,7 +23,7 @@ export interface StatelessServices {
   readonly jobTakes: HttpQueueWorker;
 }
 
-type Deps = Pick<StatelessServices, 'keyedSends'> &
+type Deps = Pick<HttpConsumeServices, 'keyedSends'> &
   GroupOffsetLeasesDeps &
   HttpGroupConsumerDeps &
   HttpQueueWorkerDeps &
@@ -31,9 +31,9 @@ type Deps = Pick<StatelessServices, 'keyedSends'> &
   TopicPurgerDeps &
   SchemaRecordCodecDeps;
 
-export function createStatelessServices(
+export function createHttpConsumeServices(
   deps: Omit<Deps, 'pages' | 'leases' | 'recordCodec'>,
-): StatelessServices & { readonly component: NodeComponent } {
+): HttpConsumeServices & { readonly component: NodeComponent } {
   const recordCodec = new SchemaRecordCodec(deps);
   const pages = new RecordPager({ ...deps, recordCodec });
   const leases = new GroupOffsetLeases(deps);

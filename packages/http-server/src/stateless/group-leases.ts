@@ -7,22 +7,22 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
-import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
-import { NO_MEMBER } from '@relevo/groups/group-service';
+import type { ReportStateHeapBytes, StateMemoryBudgets } from '@relevo/base/state-budgets';
+import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type {
   CommittedPosition,
   GroupProgress,
   GroupTopicRef,
-  PartitionSpan,
-  TakenRanges,
+  LeasedPartitionRange,
+  LeasedOffsetRanges,
 } from '@relevo/node/peers/calls/stateless';
 
 /** The estimated heap memory of one partition lease, including its timer. */
 const LEASE_BYTES = 700;
 
 export interface GroupOffsetLeasesDeps {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly timers: Timers;
   readonly groups: Pick<GroupCoordinatorAccess, 'callHere'>;
 }
@@ -31,7 +31,7 @@ type Offsets = ReadonlyMap<number, CommittedPosition & { readonly metadata: stri
 
 export class GroupOffsetLeases {
   readonly #deps: GroupOffsetLeasesDeps;
-  readonly #reportSizes: ReportSizes;
+  readonly #reportSizes: ReportStateHeapBytes;
   /**
    * The leases that reserve a partition's next records for one HTTP client. The map key includes
    * the group's committed offset, so an offset reset voids the lease. `timer` expires the lease,
@@ -59,12 +59,15 @@ export class GroupOffsetLeases {
    * Leases the offset ranges in `taken` to one client, and returns the granted ones. A `leaseMs` of
    * 0 releases them.
    */
-  async acquire(taken: TakenRanges, leaseMs: number): Promise<readonly PartitionSpan[]> {
+  async acquire(
+    taken: LeasedOffsetRanges,
+    leaseMs: number,
+  ): Promise<readonly LeasedPartitionRange[]> {
     const isNew = leaseMs > 0 && !taken.spans.every((span) => this.#leases.has(keyOf(taken, span)));
     const refusal = isNew ? this.#deps.stateBudgets.whyNoRoom('http_leases') : undefined;
     if (refusal !== undefined) throw new ApiError('THROTTLED', refusal);
     const free = this.#hold(taken, leaseMs);
-    let granted: readonly PartitionSpan[] = [];
+    let granted: readonly LeasedPartitionRange[] = [];
     try {
       // Read the committed offsets only after leasing the partitions, so that no other client can
       // commit between this read and this call's own commit.
@@ -81,7 +84,7 @@ export class GroupOffsetLeases {
    * atomically. Returns false if another caller has leased some of the records, or the group's
    * offsets have changed.
    */
-  async commit(taken: TakenRanges): Promise<boolean> {
+  async commit(taken: LeasedOffsetRanges): Promise<boolean> {
     const { id, group, topic, topicId, spans } = taken;
     const free = this.#hold(taken);
     try {
@@ -106,7 +109,7 @@ export class GroupOffsetLeases {
       const [refusal] = await this.#deps.groups.callHere('commitOffsets', {
         group,
         offsets,
-        ...NO_MEMBER,
+        ...NO_GROUP_MEMBERSHIP,
       });
       if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
       return true;
@@ -120,7 +123,7 @@ export class GroupOffsetLeases {
   }
 
   /** Leases the offset ranges in `taken` that no other caller holds, and returns them. */
-  #hold(taken: TakenRanges, leaseMs?: number): PartitionSpan[] {
+  #hold(taken: LeasedOffsetRanges, leaseMs?: number): LeasedPartitionRange[] {
     return taken.spans.filter((span) => {
       const key = keyOf(taken, span);
       this.#release(taken, span);
@@ -135,7 +138,7 @@ export class GroupOffsetLeases {
     });
   }
 
-  #release(taken: TakenRanges, span: PartitionSpan): void {
+  #release(taken: LeasedOffsetRanges, span: LeasedPartitionRange): void {
     const lease = this.#leases.get(keyOf(taken, span));
     if (lease?.id !== taken.id) return;
     lease.timer?.cancel();

@@ -11,24 +11,28 @@ import type { LiveTopic } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import type { CallDefinition } from '@relevo/node/peers/calls/schema';
+import type { BrokerCallDefinition } from '@relevo/node/peers/calls/schema';
 import type { SkippedRange } from '@relevo/node/peers/calls/search';
 import type {
   CommittedPosition,
   GroupProgress,
   GroupTopicRef,
-  TakenRanges,
+  LeasedOffsetRanges,
 } from '@relevo/node/peers/calls/stateless';
-import { LEASES_ACQUIRE, LEASES_COMMIT, LEASES_PROGRESS } from '@relevo/node/peers/calls/stateless';
+import {
+  OFFSET_LEASES_ACQUIRE_CALL,
+  OFFSET_LEASES_COMMIT_CALL,
+  OFFSET_LEASES_PROGRESS_CALL,
+} from '@relevo/node/peers/calls/stateless';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import { uncommittedPosition } from './group-leases.ts';
 import type { GroupOffsetLeases } from './group-leases.ts';
 import { PendingDeliveries } from './pending-deliveries.ts';
 import type { PendingDelivery, PendingDeliveriesDeps } from './pending-deliveries.ts';
-import type { RecordPage, PageRequest, RecordPager } from './record-pager.ts';
+import type { RecordPage, RecordPageRequest, RecordPager } from './record-pager.ts';
 import { skippedRange } from './skipped.ts';
 
 /** How often a request that waits for records looks for partitions whose lease has ended. */
@@ -39,10 +43,10 @@ const LOOK_MS = 250;
  */
 const ROUNDS_MIN = 10;
 
-export interface GroupTakeRequest
+export interface TakeGroupRecordsRequest
   extends
     GroupTopicRef,
-    Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
+    Pick<RecordPageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
   readonly start: 'earliest' | 'latest';
   readonly leaseMs: number;
 }
@@ -50,7 +54,7 @@ export interface GroupTakeRequest
 export interface TakenRecords {
   readonly records: RecordPage['records'];
   /** What to commit. Absent if there are no records. */
-  readonly taken?: TakenRanges;
+  readonly taken?: LeasedOffsetRanges;
   /** The offsets that were deleted before the group had read them. */
   readonly skipped: readonly SkippedRange[];
 }
@@ -65,23 +69,25 @@ export interface HttpGroupConsumerDeps extends PendingDeliveriesDeps, RetryDeps 
 
 export class HttpGroupConsumer {
   readonly #deps: HttpGroupConsumerDeps;
-  readonly #open: PendingDeliveries<PendingDelivery & TakenRanges>;
+  readonly #open: PendingDeliveries<PendingDelivery & LeasedOffsetRanges>;
   readonly #progress: (where: GroupTopicRef) => Promise<GroupProgress>;
   readonly #acquire: (
-    taken: TakenRanges & { readonly leaseMs: number },
-  ) => Promise<TakenRanges['spans']>;
-  readonly #commit: (taken: TakenRanges) => Promise<boolean>;
+    taken: LeasedOffsetRanges & { readonly leaseMs: number },
+  ) => Promise<LeasedOffsetRanges['spans']>;
+  readonly #commit: (taken: LeasedOffsetRanges) => Promise<boolean>;
 
   constructor(deps: HttpGroupConsumerDeps) {
     const { leases } = deps;
     this.#deps = deps;
-    this.#progress = defineCoordinatorCall(deps, LEASES_PROGRESS, (where) =>
+    this.#progress = defineCoordinatorCall(deps, OFFSET_LEASES_PROGRESS_CALL, (where) =>
       leases.progress(where),
     );
-    this.#acquire = defineCoordinatorCall(deps, LEASES_ACQUIRE, (taken) =>
+    this.#acquire = defineCoordinatorCall(deps, OFFSET_LEASES_ACQUIRE_CALL, (taken) =>
       leases.acquire(taken, taken.leaseMs),
     );
-    this.#commit = defineCoordinatorCall(deps, LEASES_COMMIT, (taken) => leases.commit(taken));
+    this.#commit = defineCoordinatorCall(deps, OFFSET_LEASES_COMMIT_CALL, (taken) =>
+      leases.commit(taken),
+    );
     // The callback releases a client's partition leases. If that fails, they expire by themselves.
     this.#open = new PendingDeliveries(
       deps,
@@ -93,7 +99,7 @@ export class HttpGroupConsumer {
    * Reads the group's next records and leases them to the caller. Returns undefined if no unleased
    * partition has records, or has lost any.
    */
-  async take(caller: Caller, request: GroupTakeRequest): Promise<TakenRecords | undefined> {
+  async take(caller: Caller, request: TakeGroupRecordsRequest): Promise<TakenRecords | undefined> {
     const { clock, pages } = this.#deps;
     const endMs = clock.monotonicMs() + request.waitMs;
     for (let round = 1; !request.signal.aborted; round++) {
@@ -116,7 +122,7 @@ export class HttpGroupConsumer {
     return undefined;
   }
 
-  async commit(caller: Caller, taken: TakenRanges): Promise<void> {
+  async commit(caller: Caller, taken: LeasedOffsetRanges): Promise<void> {
     this.#check(caller, taken);
     if (await this.#commit(taken)) return this.#open.finished(taken.id);
     const message =
@@ -133,7 +139,7 @@ export class HttpGroupConsumer {
   async #round(
     caller: Caller,
     topic: LiveTopic,
-    request: GroupTakeRequest,
+    request: TakeGroupRecordsRequest,
   ): Promise<TakenRecords | 'nothing' | 'again'> {
     const { random, timers } = this.#deps;
     const take = {
@@ -182,7 +188,7 @@ export class HttpGroupConsumer {
     caller: Caller,
     topic: LiveTopic,
     free: readonly CommittedPosition[],
-    request: GroupTakeRequest,
+    request: TakeGroupRecordsRequest,
   ): Promise<(RecordPage & { readonly logStarts: ReadonlyMap<number, number> }) | undefined> {
     const { pages } = this.#deps;
     const logStarts = new Map<number, number>();
@@ -215,10 +221,10 @@ export class HttpGroupConsumer {
 
   /** Initializes or resets the group's offset in each partition whose committed offset is missing or beyond the end. */
   async #place(
-    take: Omit<TakenRanges, 'spans'>,
+    take: Omit<LeasedOffsetRanges, 'spans'>,
     topic: LiveTopic,
     committed: ReadonlyMap<number, CommittedPosition>,
-    { start }: GroupTakeRequest,
+    { start }: TakeGroupRecordsRequest,
   ): Promise<'again'> {
     const { pages } = this.#deps;
     // `start` applies only if the group has no committed offsets. Otherwise use the earliest
@@ -238,12 +244,12 @@ export class HttpGroupConsumer {
 /** Defines an inter-broker call that is sent to the coordinator of `request.group`, and retried in a failover. */
 export function defineCoordinatorCall<Request extends { readonly group: string }, Response>(
   deps: RetryDeps & Pick<HttpGroupConsumerDeps, 'groups' | 'brokerCalls'>,
-  declared: CallDefinition<Request, Response>,
+  declared: BrokerCallDefinition<Request, Response>,
   handler: (request: Request) => Promise<Response>,
 ): (request: Request) => Promise<Response> {
   const call = deps.brokerCalls.define(declared, handler);
   return (request) =>
-    withRetries(deps, async () =>
+    withFailoverRetries(deps, async () =>
       call((await deps.groups.locate(request.group)).brokerId, request),
     );
 }

@@ -12,8 +12,8 @@ import { sleep } from '@relevo/base/sleep';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
-  AcquireOutcome,
-  AcquireRequest,
+  ShareAcquireOutcome,
+  ShareAcquireRequest,
   WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
@@ -22,7 +22,7 @@ import { AWAIT_METADATA_CALL } from '@relevo/node/peers/calls/stateless';
 import { decodeJobs } from '@relevo/queues/services/acquired-jobs';
 import { acquireWithinMemoryBudget } from '@relevo/queues/services/budgeted-acquire';
 import { toShareAcknowledgement } from '@relevo/queues/services/worker-leader-stream';
-import { checkReadable } from '@relevo/queues/services/queue-checks';
+import { checkQueueCanReadPartition } from '@relevo/queues/services/queue-checks';
 import { QueueMember } from '@relevo/queues/services/queue-member';
 import { authorizeWorker, validateJobAction } from '@relevo/queues/services/queue-stream';
 import type { WorkerDeps } from '@relevo/queues/services/queue-stream';
@@ -33,8 +33,8 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topic-metadata-service';
 import { PendingDeliveries } from './pending-deliveries.ts';
 import type { PendingDelivery } from './pending-deliveries.ts';
-import { PAGE_BYTES } from './record-pager.ts';
-import type { PageRequest } from './record-pager.ts';
+import { RECORD_PAGE_BYTES } from './record-pager.ts';
+import type { RecordPageRequest } from './record-pager.ts';
 import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
 
 /** A broker leaves a queue's share group this long after the last request for its jobs. */
@@ -47,7 +47,7 @@ const WAIT_MS = 2_000;
 const RETRY_MS = 50;
 
 export type JobTakeRequest = GroupTopicRef &
-  Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'>;
+  Pick<RecordPageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'>;
 
 export interface JobLock extends PartitionAddress {
   readonly member: string;
@@ -97,7 +97,7 @@ export class HttpQueueWorker {
     const holder = { caller, group, member: this.#newName(caller) };
     while (!signal.aborted) {
       await this.#join(caller, request);
-      const topicId = checkReadable(this.#deps, caller, topic);
+      const topicId = checkQueueCanReadPartition(this.#deps, caller, topic);
       const partitions = [
         image()
           .topicsById.get(topicId)
@@ -105,7 +105,14 @@ export class HttpQueueWorker {
       ];
       const maxWaitMs = Math.min(WAIT_MS, Math.max(0, endMs - clock.monotonicMs()));
       const outcome = await this.#acquire(
-        { ...holder, partitions, maxRecords, maxBytes: PAGE_BYTES, isStrict: true, maxWaitMs },
+        {
+          ...holder,
+          partitions,
+          maxRecords,
+          maxBytes: RECORD_PAGE_BYTES,
+          isStrict: true,
+          maxWaitMs,
+        },
         request,
       );
       if (signal.aborted) {
@@ -172,12 +179,12 @@ export class HttpQueueWorker {
   }
 
   #acquire(
-    request: WithCaller<AcquireRequest>,
+    request: WithCaller<ShareAcquireRequest>,
     { signal, reservation }: JobTakeRequest,
-  ): Promise<AcquireOutcome> {
+  ): Promise<ShareAcquireOutcome> {
     const { sharesOfLeaders: source, fetchBudget } = this.#deps;
     let cancel = (): void => undefined;
-    const outcome = new Promise<AcquireOutcome>(
+    const outcome = new Promise<ShareAcquireOutcome>(
       (done) =>
         (cancel = acquireWithinMemoryBudget(
           { source, pool: fetchBudget.responses, reservation },
@@ -191,11 +198,11 @@ export class HttpQueueWorker {
 
   async #decode(
     holder: ShareMember & { readonly caller: Caller },
-    { partitions, lockDurationMs: lockMs }: AcquireOutcome,
+    { partitions, lockDurationMs: lockMs }: ShareAcquireOutcome,
   ): Promise<TakenJob[]> {
     const { codecs, sharesOfLeaders } = this.#deps;
     const jobs: TakenJob[] = [];
-    let bytesMax = PAGE_BYTES;
+    let bytesMax = RECORD_PAGE_BYTES;
     for (const part of partitions) {
       if (part.kind !== 'acquired') continue;
       const { runs, bytes, rest } = await decodeJobs(

@@ -7,7 +7,7 @@ import type { Clock } from '@relevo/base/ports';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import type { GroupTopicRef } from '@relevo/node/peers/calls/stateless';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
-import { userOf } from '@relevo/services/core/caller';
+import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 
 /**
@@ -78,6 +78,6 @@ export class PendingDeliveries<Take extends PendingDelivery> {
   }
 
   #epochOf({ caller }: Take): number {
-    return userEpoch(this.#deps.image(), userOf(caller.principal));
+    return userEpoch(this.#deps.image(), userNameOfPrincipal(caller.principal));
   }
 }

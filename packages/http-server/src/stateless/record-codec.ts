@@ -13,15 +13,15 @@ import { versionsUsingSchema } from '@relevo/controller/schemas/lookups';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import {
   SCHEMA_ID_HEADERS,
-  framed,
-  repairMissingIndexes,
-  payloadOf,
+  withSchemaIdPrefix,
+  repairMissingProtobufIndexes,
+  stripSchemaIdPrefix,
   schemaIdOf,
 } from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
 import { hasCanonicalKeys, keyFromJson } from '@relevo/schema/key-form';
 import { PayloadError } from '@relevo/schema/schema';
-import type { Payload } from '@relevo/schema/schema';
+import type { SchemaPayload } from '@relevo/schema/schema';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
@@ -211,7 +211,7 @@ export class SchemaRecordCodec {
             ? toJson(writer, data, header)
             : { error: writer ?? `Schema ${id} not found` };
       }
-      const bytes = jsonBytesOf({ decoded });
+      const bytes = decodedRecordJsonBytes({ decoded });
       page.bytes += bytes;
       if (
         page.records.length > 0 &&
@@ -235,7 +235,7 @@ export class SchemaRecordCodec {
   ): InterruptibleWork<void> {
     const { schema } = writer;
     const isCanonical = part === 'key' && hasCanonicalKeys(writer.metadata);
-    const encode = (json: string): Payload =>
+    const encode = (json: string): SchemaPayload =>
       isCanonical ? keyFromJson(schema, json, messages.key) : schema.fromJson(json, messages[part]);
     for (const [at, record] of records.entries()) {
       const [json, form] = [record[part], record.forms?.[part]];
@@ -255,7 +255,7 @@ export class SchemaRecordCodec {
       this.#count(reservation, payload.bytes.length, bytes);
       // Remove any schema id header, which readers would prefer to the id in the encoded data.
       const headers = record.headers?.filter(({ key }) => key !== SCHEMA_ID_HEADERS[part]) ?? [];
-      records[at] = { ...record, headers, [part]: framed(writer.id, payload) };
+      records[at] = { ...record, headers, [part]: withSchemaIdPrefix(writer.id, payload) };
       yield;
     }
   }
@@ -295,7 +295,7 @@ export class SchemaRecordCodec {
 }
 
 /** Estimates the bytes that a record's decoded JSON and schema names add to a response. */
-export function jsonBytesOf({ decoded }: Pick<DecodedRecord, 'decoded'>): number {
+export function decodedRecordJsonBytes({ decoded }: Pick<DecodedRecord, 'decoded'>): number {
   let bytes = 0;
   for (const part of PARTS) {
     const { json, error, schema } = decoded?.[part] ?? {};
@@ -320,7 +320,7 @@ function toJson(
   const { id, subject, version, schema } = writer;
   try {
     const { type } = schema;
-    const payload = repairMissingIndexes(payloadOf(type, data, header), schema);
+    const payload = repairMissingProtobufIndexes(stripSchemaIdPrefix(type, data, header), schema);
     const json = schema.toJson(payload).trim();
     return {
       json,
@@ -338,10 +338,10 @@ function toJson(
  * as JSON text, and so are values with `values=text`.
  */
 function fromJson(
-  encode: (json: string) => Payload,
+  encode: (json: string) => SchemaPayload,
   data: Uint8Array,
   isString: boolean,
-): Payload | PayloadError {
+): SchemaPayload | PayloadError {
   if (!isUtf8(data)) return new PayloadError({ path: '', message: 'it is not UTF-8 text' });
   const text = utf8Decode(data);
   try {

@@ -13,9 +13,9 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
-import type { ConsumeRequest, NextOffset } from '@relevo/services/relay/records';
+import type { ConsumeRequest, ConsumerNextOffset } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
 import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
 import { skippedRange, skippedPartition } from './skipped.ts';
@@ -24,9 +24,9 @@ import { skippedRange, skippedPartition } from './skipped.ts';
  * Soft limit for the bytes in one page of records: the record that reaches it is still included. A
  * page may end earlier if memory is short.
  */
-export const PAGE_BYTES: number = 4 * 1024 * 1024;
+export const RECORD_PAGE_BYTES: number = 4 * 1024 * 1024;
 
-export type PageStart =
+export type RecordPageStart =
   | 'earliest'
   | 'latest'
   /** Start reading at this offset. One outside the log is clamped to the log's start or end. */
@@ -34,9 +34,9 @@ export type PageStart =
   | { readonly timestampMs: number };
 
 /** Where to continue in each partition. Partitions are read in the order of the map. */
-export type PartitionPositions = ReadonlyMap<number, NextOffset>;
+export type PartitionPositions = ReadonlyMap<number, ConsumerNextOffset>;
 
-export interface PageRequest {
+export interface RecordPageRequest {
   readonly topic: LiveTopic;
   readonly positions: PartitionPositions;
   readonly upTo: ReadIsolation;
@@ -98,12 +98,12 @@ export class RecordPager {
    */
   async ranges(
     topic: LiveTopic,
-    start: PageStart,
+    start: RecordPageStart,
     partitions?: readonly number[],
     upTo: ReadIsolation = 'stable',
   ): Promise<OffsetRange[]> {
     const wanted = [...new Set(partitions ?? topic.partitions.keys())];
-    for (const partition of wanted) checkPartition(topic, partition);
+    for (const partition of wanted) checkTopicHasPartition(topic, partition);
     return Promise.all(
       wanted.map(async (partition) => {
         const find = (what: number): Promise<number> =>
@@ -126,12 +126,12 @@ export class RecordPager {
    */
   async readable(
     topic: LiveTopic,
-    start: PageStart,
+    start: RecordPageStart,
     partitions: Iterable<number> = topic.partitions.keys(),
     upTo: ReadIsolation = 'stable',
   ): Promise<{ readonly ranges: OffsetRange[]; readonly skipped: SkippedRange[] }> {
     const wanted = [...new Set(partitions)];
-    for (const partition of wanted) checkPartition(topic, partition);
+    for (const partition of wanted) checkTopicHasPartition(topic, partition);
     const skipped: SkippedRange[] = [];
     const rangesOf = async (partition: number): Promise<OffsetRange[]> => {
       try {
@@ -164,10 +164,10 @@ export class RecordPager {
    * Reads one page of records. A partition without a leader is an error only if no other partition
    * has records.
    */
-  async read(caller: Caller, request: PageRequest): Promise<RecordPage> {
+  async read(caller: Caller, request: RecordPageRequest): Promise<RecordPage> {
     const { topic, positions, limit, upTo, waitMs } = request;
     request.reservation.release();
-    for (const partition of positions.keys()) checkPartition(topic, partition);
+    for (const partition of positions.keys()) checkTopicHasPartition(topic, partition);
     const led = [...positions.keys()].filter(
       (partition) => topic.partitions[partition]?.leader !== NO_BROKER,
     );
@@ -209,7 +209,7 @@ export class RecordPager {
    * Decodes a page's records by their schemas, in the partition order of `request.positions`. If
    * decoding hits its time or size limit, the remaining records are left for the next page.
    */
-  async #decode(caller: Caller, request: PageRequest, page: RecordPage): Promise<RecordPage> {
+  async #decode(caller: Caller, request: RecordPageRequest, page: RecordPage): Promise<RecordPage> {
     const turns = new Map([...request.positions.keys()].map((partition, at) => [partition, at]));
     const turnOf = ({ partition }: ConsumedRecord): number => turns.get(partition) ?? 0;
     const ordered = page.records.toSorted((a, b) => turnOf(a) - turnOf(b));
@@ -230,7 +230,7 @@ export class RecordPager {
   /** Consumes the records for one page. Without `stopAtEnd`, it waits for the first records. */
   #collect(
     caller: Caller,
-    { topic, positions: from, limit, upTo, waitMs, signal, reservation }: PageRequest,
+    { topic, positions: from, limit, upTo, waitMs, signal, reservation }: RecordPageRequest,
     what: Pick<ConsumeRequest, 'partitions' | 'stopAtEnd'>,
   ): Promise<Omit<RecordPage, 'atEnd'>> {
     const { relay, timers } = this.#deps;
@@ -240,7 +240,7 @@ export class RecordPager {
     let bytes = 0;
     const shared = new WeakSet<ArrayBufferLike>();
     let sharedBytes = 0;
-    const advanced = ({ offset, leaderEpoch }: NextOffset, partition: number): void => {
+    const advanced = ({ offset, leaderEpoch }: ConsumerNextOffset, partition: number): void => {
       positions.delete(partition);
       positions.set(partition, { offset, leaderEpoch });
     };
@@ -262,12 +262,12 @@ export class RecordPager {
           shared.add(buffer);
           sharedBytes += buffer.byteLength;
         }
-        const bytesMax = Math.max(bytes + 1, Math.min(PAGE_BYTES, pool.readBytes));
+        const bytesMax = Math.max(bytes + 1, Math.min(RECORD_PAGE_BYTES, pool.readBytes));
         const isFull = (): boolean => records.length === limit || bytes >= bytesMax;
         for (const record of some) {
           if (isFull()) break;
           records.push(isCopied ? copyRecord(record) : record);
-          bytes += maxEncodedSize(record);
+          bytes += maxEncodedRecordBytes(record);
         }
         reservation.set(Math.max(bytes, sharedBytes));
         const last = records.at(-1);
@@ -292,7 +292,7 @@ export class RecordPager {
  * offset in `start` up to `from`, where reading really begins.
  */
 export const alreadyDeletedRange = (
-  start: PageStart,
+  start: RecordPageStart,
   partition: number,
   from: number,
 ): SkippedRange[] =>
@@ -300,7 +300,7 @@ export const alreadyDeletedRange = (
     ? skippedRange('deleted', partition, start.offset, from)
     : [];
 
-export function checkPartition(
+export function checkTopicHasPartition(
   { name, partitions: { length } }: LiveTopic,
   partition: number,
 ): void {

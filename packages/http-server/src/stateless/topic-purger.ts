@@ -3,7 +3,11 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { METADATA_VERSION, PURGE_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  PURGE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
@@ -12,7 +16,7 @@ import { DELETE_RECORDS } from '@relevo/node/peers/calls/records';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { OffsetService } from '@relevo/services/core/offset-service';
 import type { Relay } from '@relevo/services/relay/relay';
@@ -52,7 +56,7 @@ export class TopicPurger {
   ): Promise<OffsetRange[]> {
     const { access, relay, pages, image, nodeId } = this.#deps;
     access.check(caller, 'deleteRecords', 'topic', name);
-    if (levelOf(image().features, METADATA_VERSION) < PURGE_LEVEL) {
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < PURGE_LEVEL) {
       const message = `emptying a topic needs metadata.version ${PURGE_LEVEL}: finish the upgrade of all nodes first`;
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
@@ -62,7 +66,7 @@ export class TopicPurger {
     const ranges = await pages.ranges(topic, 'earliest', partitions, 'committed');
     const outcomes = await Promise.allSettled(
       ranges.map(({ partition, end: before }) =>
-        withRetries(this.#deps, () => {
+        withFailoverRetries(this.#deps, () => {
           const leader = partitionImage(image(), topic.id, partition)?.leader ?? NO_BROKER;
           const deletion = { topicId: topic.id, partition, before, leaderEpoch: -1 };
           return this.#atLeader(leader === NO_BROKER ? nodeId : leader, { caller, deletion });

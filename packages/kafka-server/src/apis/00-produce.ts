@@ -22,16 +22,16 @@ import {
   COMPRESSION_MASK,
   MAGIC,
   MAGIC_AT,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import type { AppendOutcome, AppendRefusal } from '@relevo/services/core/produce-request-handler';
 import { REQUEST_ENTRIES_MAX } from '@relevo/services/core/request-limits';
 import type { Refusal } from '@relevo/services/core/topic-metadata-service';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApiWithCallback } from '../api.ts';
-import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
-import { kafkaErrorCode, truncateMessage } from '../error-numbers.ts';
-import { KAFKA_PRODUCER, KAFKA_TRANSACTIONS_V1_PRODUCER } from '../producer-rules.ts';
+import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
+import { kafkaErrorCode, truncateErrorMessage } from '../error-numbers.ts';
+import { KAFKA_PRODUCER_RULES, KAFKA_TXN_V1_PRODUCER_RULES } from '../producer-rules.ts';
 import { toRetriableCode } from '../retried-codes.ts';
 import { errorCodeForTopicName } from '../topic-names.ts';
 import { errorCodeForVersion } from '../transaction-api.ts';
@@ -51,7 +51,7 @@ const ADDS_PARTITIONS_FROM = 12;
  */
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
-export const produce = (deps: ApiDeps): KafkaApi =>
+export const kafkaProduceApi = (deps: ApiDeps): KafkaApi =>
   defineApiWithCallback({
     ...ProduceApi,
     announced: [PRODUCE_MIN_ADVERTISED_VERSION, ProduceRequestCodec.versions[1]],
@@ -65,7 +65,7 @@ class PendingProduce {
   readonly #deps: ApiDeps;
   readonly #request: ProduceRequest;
   readonly #call: KafkaCall;
-  readonly #respond: Respond<ProduceResponse>;
+  readonly #respond: SendKafkaResponse<ProduceResponse>;
   #waiting = 1;
   #failure: AppendRefusal | undefined;
   readonly #topics: TopicProduceResponse[] = [];
@@ -76,7 +76,7 @@ class PendingProduce {
     deps: ApiDeps,
     request: ProduceRequest,
     call: KafkaCall,
-    respond: Respond<ProduceResponse>,
+    respond: SendKafkaResponse<ProduceResponse>,
   ) {
     this.#deps = deps;
     this.#request = request;
@@ -136,7 +136,7 @@ class PendingProduce {
       // To Kafka clients 0 means "do not wait", but the produce service would read it as its
       // default.
       timeoutMs: Math.max(1, this.#request.timeoutMs),
-      producerRules: verifyOnly ? KAFKA_TRANSACTIONS_V1_PRODUCER : KAFKA_PRODUCER,
+      producerRules: verifyOnly ? KAFKA_TXN_V1_PRODUCER_RULES : KAFKA_PRODUCER_RULES,
       transactionalId,
       verifyOnly,
       batch: records,
@@ -151,7 +151,7 @@ class PendingProduce {
     { topicId, topic }: Required<TopicRef>,
   ): Refusal | undefined {
     if (topicId === '') {
-      const message = `there is no topic "${truncateMessage(topic)}": create it, or check the name`;
+      const message = `there is no topic "${truncateErrorMessage(topic)}": create it, or check the name`;
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };
     }
     if (records === null || records.length === 0) return NO_RECORDS;
@@ -164,7 +164,7 @@ class PendingProduce {
         `${MAGIC}, as all do since Kafka 0.11`;
       return { code: 'UNSUPPORTED_FOR_MESSAGE_FORMAT', message };
     }
-    const size = sizeInBytesAt(records);
+    const size = batchSizeAt(records);
     if (size >= BATCH_OVERHEAD && size < records.length) {
       const message = 'there is more than one record batch for a partition: send one per request';
       return { code: 'INVALID_RECORD', message };

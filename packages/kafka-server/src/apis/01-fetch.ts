@@ -31,7 +31,7 @@ const NO_RECORDS = new Uint8Array(0);
 const NAMES_LEADERS_FROM = 16;
 const NO_LEADER = { leaderId: -1, leaderEpoch: -1 };
 
-export function fetch(deps: ApiDeps): KafkaApi {
+export function kafkaFetchApi(deps: ApiDeps): KafkaApi {
   const sessions = new FetchSessions(deps);
   const codec = FetchApi.response;
   return defineApiWithCallback({

@@ -13,30 +13,30 @@ import {
 } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { CreateInternalTopic } from '@relevo/services/core/topic-auto-creator';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
 import type {
   DescribedMetadata,
   RequestedTopic,
 } from '@relevo/services/core/topic-metadata-service';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
 import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import { partitionViews } from '../partition-view.ts';
+import { createPartitionDescriber } from '../partition-view.ts';
 
 /** The version from which clients say whether missing topics may be created. */
 const ASKS_TO_CREATE_FROM = 4;
 /** Kafka creates these like any missing topic. Burrow, which reads the first, relies on that. */
 const INTERNAL_TOPICS: ReadonlySet<string> = new Set(['__consumer_offsets', '__transaction_state']);
 
-export function metadata(deps: ApiDeps): KafkaApi {
+export function kafkaMetadataApi(deps: ApiDeps): KafkaApi {
   const shared = new MetadataResponseCache<MetadataResponse>();
   const codec = MetadataApi.response;
   const createInternal: CreateInternalTopic = (name) =>
     INTERNAL_TOPICS.has(name) ? deps.createInternal(name) : undefined;
-  return defineApi(deps, {
+  return defineKafkaApi(deps, {
     ...MetadataApi,
     response: {
       ...codec,
@@ -84,7 +84,7 @@ function responseOf(
   deps: ApiDeps,
 ): MetadataResponse {
   const brokers = deps.endpoints.all(client);
-  const viewOf = partitionViews(deps.endpoints, client);
+  const viewOf = createPartitionDescriber(deps.endpoints, client);
   const topics = found.topics.map((topic) => {
     const isRefused =
       'error' in topic && (topic.id !== undefined || topic.error === 'TOPIC_AUTHORIZATION_FAILED');
@@ -141,7 +141,7 @@ export function pickReportedController(
  * that repeats a large topic could cause a response of any size.
  */
 function wantedIn(topics: readonly MetadataRequestTopic[]): readonly RequestedTopic[] {
-  checkCount('topics', topics.length);
+  checkRequestEntryCount('topics', topics.length);
   const ids = new Set(topics.map(({ topicId }) => topicId));
   ids.delete(ZERO_UUID);
   if (ids.size > 0) return [...ids].map((id) => ({ id }));

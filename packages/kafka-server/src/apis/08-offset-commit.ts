@@ -12,7 +12,7 @@ import {
   offsetCommitResponseTopic,
 } from '@relevo/kafka-protocol/gen/offset-commit-response';
 import type { OffsetCommitResponse } from '@relevo/kafka-protocol/gen/offset-commit-response';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { memberIdentityOf } from '../group-api.ts';
 import type { GroupApi, GroupRequestContext } from '../group-api.ts';
@@ -28,7 +28,7 @@ export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, Offse
   observe: (request, workarounds) => workarounds.observeCommit(request),
   callOf: (request, context) => {
     const { topics, generationIdOrMemberEpoch, retentionTimeMs } = request;
-    checkCount(
+    checkRequestEntryCount(
       'partitions',
       topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0),
     );

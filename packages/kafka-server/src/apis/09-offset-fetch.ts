@@ -23,8 +23,8 @@ import type {
   OffsetFetchResponsePartitions,
 } from '@relevo/kafka-protocol/gen/offset-fetch-response';
 import { MIRROR_CLIENT_ID } from '@relevo/kafka-protocol/mirror-source-api';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { defineApi, logFieldsOf } from '../api.ts';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { defineKafkaApi, kafkaCallerLogFields } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
 import { groupServiceFor, withCoordinatorErrorCodes } from '../group-api.ts';
@@ -41,11 +41,11 @@ const WITH_GROUPS = 8;
 const WITH_TOPIC_IDS = 10;
 
 export const offsetFetch = (deps: GroupApiDeps & SlicedWorkDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...OffsetFetchApi,
     handle: async (request, call) => {
       const groups = groupsOf(request, call.version);
-      checkCount('groups', groups.length);
+      checkRequestEntryCount('groups', groups.length);
       const found = await processInSlices(deps, withoutRepeats(groups), {
         key: OffsetFetchApi.key,
         caller: call.caller,
@@ -196,7 +196,11 @@ async function fetchGroup(
       }),
     });
   } catch (thrown) {
-    const { errorCode } = wireErrorOf(thrown, deps.logger, logFieldsOf(OffsetFetchApi.key, call));
+    const { errorCode } = wireErrorOf(
+      thrown,
+      deps.logger,
+      kafkaCallerLogFields(OffsetFetchApi.key, call),
+    );
     return refused(deps, group, errorCode, call);
   }
 }

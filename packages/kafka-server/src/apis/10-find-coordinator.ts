@@ -12,9 +12,9 @@ import type {
   Coordinator,
   FindCoordinatorResponse,
 } from '@relevo/kafka-protocol/gen/find-coordinator-response';
-import { distinct } from '@relevo/services/core/request-limits';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
 import type { BrokerEndpoints } from '../endpoints.ts';
 import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
@@ -35,13 +35,13 @@ export interface FindCoordinatorDeps {
 }
 
 export const findCoordinator = (deps: FindCoordinatorDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...FindCoordinatorApi,
     isUrgent: true,
     handle: async (request, call) => {
       const { keyType } = request;
       const { version } = call;
-      const found = distinct('keys', keysOf(request, version)).map(async (key) => {
+      const found = distinctRequestEntries('keys', keysOf(request, version)).map(async (key) => {
         try {
           return coordinator({ key, ...(await find(deps, keyType, key, call)) });
         } catch (thrown) {

@@ -7,7 +7,11 @@ import { kafkaErrorCode } from '../error-numbers.ts';
 import { memberIdentityOf } from '../group-api.ts';
 import type { GroupApi } from '../group-api.ts';
 
-export const HEARTBEAT: GroupApi<'classicHeartbeat', HeartbeatRequest, HeartbeatResponse> = {
+export const CLASSIC_GROUP_HEARTBEAT_API: GroupApi<
+  'classicHeartbeat',
+  HeartbeatRequest,
+  HeartbeatResponse
+> = {
   ...HeartbeatApi,
   kind: 'classicHeartbeat',
   callOf: (request) => memberIdentityOf(request, request.generationId),

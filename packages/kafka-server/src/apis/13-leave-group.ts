@@ -7,7 +7,7 @@ import {
   memberResponse,
 } from '@relevo/kafka-protocol/gen/leave-group-response';
 import type { LeaveGroupResponse } from '@relevo/kafka-protocol/gen/leave-group-response';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
 
@@ -18,7 +18,7 @@ export const LEAVE_GROUP: GroupApi<'leaveGroup', LeaveGroupRequest, LeaveGroupRe
   ...LeaveGroupApi,
   kind: 'leaveGroup',
   callOf: ({ groupId: group, memberId, members }, { version }) => {
-    checkCount('members', members.length);
+    checkRequestEntryCount('members', members.length);
     const leaving = version >= WITH_MEMBERS ? members : [memberIdentity({ memberId })];
     return {
       group,

@@ -8,8 +8,8 @@ import {
   describedGroupMember,
 } from '@relevo/kafka-protocol/gen/describe-groups-response';
 import type { DescribedGroup } from '@relevo/kafka-protocol/gen/describe-groups-response';
-import { distinct } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import {
   OPERATIONS_NOT_REQUESTED,
@@ -24,11 +24,11 @@ import type { GroupApiDeps } from '../group-api.ts';
 const WITH_MISSING_GROUPS = 6;
 
 export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeGroupsApi,
     handle: async ({ groups: ids, includeAuthorizedOperations }, call) => {
       const { caller, version } = call;
-      const groups = distinct('groups', ids).map(async (group) => {
+      const groups = distinctRequestEntries('groups', ids).map(async (group) => {
         const authorizedOperations = includeAuthorizedOperations
           ? operationsOf(deps.topics, caller, 'group', group)
           : OPERATIONS_NOT_REQUESTED;

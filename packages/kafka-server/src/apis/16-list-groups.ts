@@ -4,8 +4,8 @@ import type { GroupSummary } from '@relevo/coordination/groups/group-calls';
 import type { GroupService } from '@relevo/groups/group-service';
 import { ListGroupsApi } from '@relevo/kafka-protocol/gen/apis';
 import { listGroupsResponse, listedGroup } from '@relevo/kafka-protocol/gen/list-groups-response';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
@@ -15,10 +15,10 @@ export interface ListGroupsDeps {
 }
 
 export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ListGroupsApi,
     handle: async ({ statesFilter, typesFilter }, { caller }) => {
-      checkCount('filters', statesFilter.length + typesFilter.length);
+      checkRequestEntryCount('filters', statesFilter.length + typesFilter.length);
       const isWanted = filterOf(statesFilter);
       const isWantedType = filterOf(typesFilter);
       const groups = await deps.groupService.listHere(caller);

@@ -2,12 +2,12 @@
 import { defined } from '@relevo/base/assert';
 import { SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
 export const saslHandshake = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...SaslHandshakeApi,
     handle: async ({ mechanism }, call) => {
       const { caller, client, version } = call;

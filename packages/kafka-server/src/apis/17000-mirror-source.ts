@@ -3,20 +3,20 @@
  * consistent snapshots of offsets, and makes frozen (read-only) topics writable again.
  */
 import { ApiError } from '@relevo/base/errors';
-import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
+import { TOPIC_FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
 import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { SourceAnswerCodec, SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { SourceQuestion } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { handleEntries } from '../entries.ts';
+import { handleKafkaRequestEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
 
-export const mirrorSource = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+export const kafkaMirrorSourceApi = (deps: ApiDeps): KafkaApi =>
+  defineKafkaApi(deps, {
     ...MirrorSourceApi,
     handle: async ({ authBytes }, { caller }) => {
       const question = questionIn(authBytes);
@@ -36,9 +36,12 @@ async function thaw(
 ): Promise<WireError | undefined> {
   if (basis === undefined) return undefined;
   const fenced: Caller = { ...caller, arrival: () => ({ atMs: 0, isAbandoned: false, basis }) };
-  const failures = await handleEntries<string, WireError | undefined>(deps, topics, {
+  const failures = await handleKafkaRequestEntries<string, WireError | undefined>(deps, topics, {
     handle: async (topic) => {
-      await deps.admin.alterTopicConfig(fenced, topic, { set: new Map(), unset: [FROZEN_SETTING] });
+      await deps.admin.alterTopicConfig(fenced, topic, {
+        set: new Map(),
+        unset: [TOPIC_FROZEN_SETTING],
+      });
       return undefined;
     },
     refuse: (error, topic) => ({

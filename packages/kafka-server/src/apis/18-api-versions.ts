@@ -14,7 +14,7 @@ import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-respons
 import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
 import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { ClientWorkarounds } from '../workarounds.ts';
@@ -70,7 +70,7 @@ export interface ApiVersionsDeps {
 }
 
 export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ApiVersionsApi,
     handle: (request, call) => {
       if (call.version >= NAMED_FROM) checkSoftware(request);
@@ -102,7 +102,7 @@ export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
  * The response to an ApiVersions request that is newer than this broker supports. It lists the
  * supported versions, so that the client can retry with one of them (KIP-511).
  */
-export const unsupportedApiVersions = (
+export const apiVersionsFallbackResponse = (
   apis: Iterable<KafkaApi>,
   correlationId: number,
 ): readonly Uint8Array[] => {

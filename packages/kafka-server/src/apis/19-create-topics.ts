@@ -1,6 +1,6 @@
 /** CreateTopics: creates topics, or only validates them. */
 import { ApiError } from '@relevo/base/errors';
-import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
+import { TOPIC_CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { CreateTopicsApi } from '@relevo/kafka-protocol/gen/apis';
 import {
   type CreatableReplicaAssignment,
@@ -28,7 +28,7 @@ export const createTopics = (deps: ApiDeps): KafkaApi =>
     ...CreateTopicsApi,
     entriesOf: ({ topics }) => topics,
     keyOf: ({ name }) => name,
-    atOnceMax: CHANGES_PER_BATCH_MAX,
+    atOnceMax: TOPIC_CHANGES_PER_BATCH_MAX,
     timeoutOf: ({ timeoutMs }) => timeoutMs,
     handle: (caller, topic, { validateOnly }) => create(deps, caller, topic, validateOnly),
     refuse: (error, { name }) => creatableTopicResult({ ...error, name, configs: [] }),

@@ -8,10 +8,10 @@ import { InitProducerIdApi } from '@relevo/kafka-protocol/gen/apis';
 import { initProducerIdResponse } from '@relevo/kafka-protocol/gen/init-producer-id-response';
 import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
+import { transactionCoordinatorError, forwardingModeOf } from '../transaction-api.ts';
 
 /** The highest version announced. Version 6 is for two-phase commits driven from outside Kafka. */
 const VERSION_MAX = 5;
@@ -20,7 +20,7 @@ const KNOWN_FROM = { fenced: 4, abortable: 5 };
 type Deps = ApiDeps & { readonly transactions: TransactionService };
 
 export const initProducerId = (deps: Deps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...InitProducerIdApi,
     announced: [0, VERSION_MAX],
     handle: async (request, call) => {
@@ -45,7 +45,8 @@ export const initProducerId = (deps: Deps): KafkaApi =>
       );
     },
     refuse: (error, { transactionalId }, { version }) => {
-      if (transactionalId !== null) return refused(coordinatorError(error, version, KNOWN_FROM));
+      if (transactionalId !== null)
+        return refused(transactionCoordinatorError(error, version, KNOWN_FROM));
       if (error.errorCode === kafkaErrorCode('CLUSTER_AUTHORIZATION_FAILED'))
         return refused(error.errorCode);
       // Make the client retry, as Kafka does. Other errors would make it give up, although producer

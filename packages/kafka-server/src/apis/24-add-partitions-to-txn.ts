@@ -15,28 +15,28 @@ import type {
   AddPartitionsToTxnResult,
 } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-response';
 import { AddPartitionsToTxnApi } from '@relevo/kafka-protocol/gen/apis';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
-import { handleEntries } from '../entries.ts';
+import { handleKafkaRequestEntries } from '../entries.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
-import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
+import { transactionCoordinatorError, forwardingModeOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 const BATCHED_FROM = 4;
 const KNOWN_FROM = { fenced: 2, abortable: 5 };
 
 export const addPartitionsToTxn = (deps: TransactionApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...AddPartitionsToTxnApi,
     handle: async (request, call) => {
       const { version } = call;
       if (version < BATCHED_FROM)
         return responseOf([await add(deps, onlyOneIn(request), call)], version);
       const topics = request.transactions.flatMap((transaction) => transaction.topics);
-      checkCount('partitions', topics.flatMap(({ partitions }) => partitions).length);
-      const results = await handleEntries(deps, request.transactions, {
+      checkRequestEntryCount('partitions', topics.flatMap(({ partitions }) => partitions).length);
+      const results = await handleKafkaRequestEntries(deps, request.transactions, {
         handle: (transaction) => add(deps, transaction, call),
         refuse: (error, transaction) => refused(error, transaction, version),
       });
@@ -87,7 +87,7 @@ function refused(
   transaction: AddPartitionsToTxnTransaction,
   version: number,
 ): AddPartitionsToTxnResult {
-  const errorCode = coordinatorError(error, version, KNOWN_FROM);
+  const errorCode = transactionCoordinatorError(error, version, KNOWN_FROM);
   return resultOf(transaction, () => errorCode);
 }
 

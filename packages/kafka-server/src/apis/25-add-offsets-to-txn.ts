@@ -1,9 +1,9 @@
 /** AddOffsetsToTxn: a producer with transaction.version 1 names a group before it commits offsets for it. */
 import { addOffsetsToTxnResponse } from '@relevo/kafka-protocol/gen/add-offsets-to-txn-response';
 import { AddOffsetsToTxnApi } from '@relevo/kafka-protocol/gen/apis';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
+import { transactionCoordinatorError, forwardingModeOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 import type { ClientWorkarounds } from '../workarounds.ts';
 
@@ -13,7 +13,7 @@ export const addOffsetsToTxn = (
   deps: TransactionApiDeps,
   workarounds: ClientWorkarounds,
 ): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...AddOffsetsToTxnApi,
     handle: async ({ groupId, ...claim }, call) => {
       await deps.transactions.addOffsets(call.caller, claim, groupId, forwardingModeOf(call));
@@ -21,5 +21,7 @@ export const addOffsetsToTxn = (
       return addOffsetsToTxnResponse({});
     },
     refuse: (error, _, { version }) =>
-      addOffsetsToTxnResponse({ errorCode: coordinatorError(error, version, KNOWN_FROM) }),
+      addOffsetsToTxnResponse({
+        errorCode: transactionCoordinatorError(error, version, KNOWN_FROM),
+      }),
   });

@@ -4,9 +4,9 @@
  */
 import { EndTxnApi } from '@relevo/kafka-protocol/gen/apis';
 import { endTxnResponse } from '@relevo/kafka-protocol/gen/end-txn-response';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
+import { transactionCoordinatorError, forwardingModeOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** The first EndTxn version that bumps the producer's epoch, and returns the new one (transaction.version 2). */
@@ -14,7 +14,7 @@ const NEW_EPOCH_FROM = 5;
 const KNOWN_FROM = { fenced: 2, abortable: 4 };
 
 export const endTxn = (deps: TransactionApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...EndTxnApi,
     handle: async ({ committed, ...claim }, call) => {
       const result = committed ? 'commit' : 'abort';
@@ -28,5 +28,5 @@ export const endTxn = (deps: TransactionApiDeps): KafkaApi =>
       );
     },
     refuse: (error, _, { version }) =>
-      endTxnResponse({ errorCode: coordinatorError(error, version, KNOWN_FROM) }),
+      endTxnResponse({ errorCode: transactionCoordinatorError(error, version, KNOWN_FROM) }),
   });

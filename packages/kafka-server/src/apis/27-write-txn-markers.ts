@@ -10,8 +10,8 @@ import type {
 } from '@relevo/kafka-protocol/gen/write-txn-markers-request';
 import type { WriteTxnMarkersResponse } from '@relevo/kafka-protocol/gen/write-txn-markers-response';
 import type { Caller } from '@relevo/services/core/caller';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
@@ -20,12 +20,12 @@ import type { TransactionApiDeps } from '../transaction-api.ts';
 const PARTITIONS_MAX = 100;
 
 export const writeTxnMarkers = (deps: TransactionApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...WriteTxnMarkersApi,
     handle: async (request, { caller }) => {
       const topics = request.markers.flatMap((marker) => marker.topics);
       const count = topics.reduce((sum, { partitionIndexes }) => sum + partitionIndexes.length, 0);
-      checkCount('partitions', count, PARTITIONS_MAX);
+      checkRequestEntryCount('partitions', count, PARTITIONS_MAX);
       const errors: number[] = [];
       for (const marker of request.markers) {
         for (const { name, partitionIndexes } of marker.topics) {

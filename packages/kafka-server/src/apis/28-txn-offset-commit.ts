@@ -11,8 +11,8 @@ import { TxnOffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
 import type { TxnOffsetCommitRequest } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { txnOffsetCommitResponse } from '@relevo/kafka-protocol/gen/txn-offset-commit-response';
 import type { TxnOffsetCommitResponse } from '@relevo/kafka-protocol/gen/txn-offset-commit-response';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { memberIdentityOf } from '../group-api.ts';
@@ -34,7 +34,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
 };
 
 export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...TxnOffsetCommitApi,
     handle: async (request, { caller, version }) => {
       const transaction = { transactionalId: request.transactionalId, adds: version >= ADDING };
@@ -60,7 +60,7 @@ export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
 function commitOf(request: TxnOffsetCommitRequest): CommitInTransaction {
   const { topics, producerId, producerEpoch, generationId, memberId, groupInstanceId } = request;
   const count = topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0);
-  checkCount('partitions', count);
+  checkRequestEntryCount('partitions', count);
   return {
     ...memberIdentityOf(request, generationId),
     producer: { producerId, producerEpoch },

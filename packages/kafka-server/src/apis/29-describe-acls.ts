@@ -1,15 +1,15 @@
 /** DescribeAcls: the rules that match a filter, by resource. */
-import { bindingOf, matchesAclFilter } from '@relevo/kafka-protocol/acl-bindings';
+import { kafkaAclBindingOf, matchesAclFilter } from '@relevo/kafka-protocol/acl-bindings';
 import type { AclBinding } from '@relevo/kafka-protocol/acl-bindings';
 import { DescribeAclsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeAclsResponse } from '@relevo/kafka-protocol/gen/describe-acls-response';
 import { checkAclsEnabled } from '../acl-mode.ts';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 export const describeAcls = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeAclsApi,
     handle: async (filter, { caller }) => {
       checkAclsEnabled(deps.securityAdmin);
@@ -17,8 +17,8 @@ export const describeAcls = (deps: ApiDeps): KafkaApi =>
       for (const acl of (await deps.securityAdmin.describe(caller, 'acls')).values()) {
         if (!matchesAclFilter(filter, acl)) continue;
         const key = `${acl.type} ${acl.prefixed} ${acl.name}`;
-        const resource = resources.get(key) ?? { ...bindingOf(acl), acls: [] };
-        resource.acls.push(bindingOf(acl));
+        const resource = resources.get(key) ?? { ...kafkaAclBindingOf(acl), acls: [] };
+        resource.acls.push(kafkaAclBindingOf(acl));
         resources.set(key, resource);
       }
       return describeAclsResponse({ resources: [...resources.values()] });

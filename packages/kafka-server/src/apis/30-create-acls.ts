@@ -1,5 +1,5 @@
 /** CreateAcls: adds ACLs. Adding one that already exists is not an error. */
-import { aclOf } from '@relevo/kafka-protocol/acl-bindings';
+import { aclFromKafkaBinding } from '@relevo/kafka-protocol/acl-bindings';
 import { CreateAclsApi } from '@relevo/kafka-protocol/gen/apis';
 import { createAclsResponse } from '@relevo/kafka-protocol/gen/create-acls-response';
 import { aclRecord } from '@relevo/services/security/security-records';
@@ -15,7 +15,7 @@ export const createAcls = (deps: ApiDeps): KafkaApi =>
     entriesOf: ({ creations }) => creations,
     recordsOf: (creation) => {
       checkAclsEnabled(deps.securityAdmin);
-      return [aclRecord(aclOf(creation), false)];
+      return [aclRecord(aclFromKafkaBinding(creation), false)];
     },
     responseOf: (results) => createAclsResponse({ results }),
   });

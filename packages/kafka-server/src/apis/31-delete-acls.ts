@@ -1,9 +1,13 @@
 /** DeleteAcls: removes the rules that match filters, and tells which those were. */
-import { bindingOf, checkFilter, matchesAclFilter } from '@relevo/kafka-protocol/acl-bindings';
+import {
+  kafkaAclBindingOf,
+  checkKafkaAclFilter,
+  matchesAclFilter,
+} from '@relevo/kafka-protocol/acl-bindings';
 import { DeleteAclsApi } from '@relevo/kafka-protocol/gen/apis';
 import { deleteAclsResponse } from '@relevo/kafka-protocol/gen/delete-acls-response';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { removalRecordOf } from '@relevo/services/security/security-records';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { securityRemovalRecordOf } from '@relevo/services/security/security-records';
 import { checkAclsEnabled } from '../acl-mode.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
@@ -19,9 +23,11 @@ export const deleteAcls = (deps: ApiDeps): KafkaApi =>
     entriesOf: ({ filters }) => filters,
     recordsOf: (filter, { acls }, { filters }) => {
       checkAclsEnabled(deps.securityAdmin);
-      checkFilter(filter);
-      checkCount('filters', filters.length, Math.floor(COMPARISONS_MAX / acls.size));
-      return [...acls.values()].filter((acl) => matchesAclFilter(filter, acl)).map(removalRecordOf);
+      checkKafkaAclFilter(filter);
+      checkRequestEntryCount('filters', filters.length, Math.floor(COMPARISONS_MAX / acls.size));
+      return [...acls.values()]
+        .filter((acl) => matchesAclFilter(filter, acl))
+        .map(securityRemovalRecordOf);
     },
     principalOf: ({ principalFilter }) => principalFilter,
     responseOf: (outcomes) =>
@@ -31,7 +37,7 @@ export const deleteAcls = (deps: ApiDeps): KafkaApi =>
           errorMessage,
           matchingAcls: records
             .filter((record) => record.kind === 'accessRule')
-            .map((acl) => ({ ...bindingOf(acl), errorCode, errorMessage })),
+            .map((acl) => ({ ...kafkaAclBindingOf(acl), errorCode, errorMessage })),
         })),
       }),
   });

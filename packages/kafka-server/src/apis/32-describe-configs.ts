@@ -12,9 +12,9 @@ import {
 import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { Caller } from '@relevo/services/core/caller';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import {
   brokerConfigEntries,
@@ -30,8 +30,8 @@ import {
   topicConfigEntry,
 } from '../config-entries.ts';
 import type { ConfigEntry } from '../config-entries.ts';
-import { resourceKey } from '../config-resources.ts';
-import { handleEntries } from '../entries.ts';
+import { configResourceKey } from '../config-resources.ts';
+import { handleKafkaRequestEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
 import { processInSlices } from '../in-slices.ts';
 
@@ -41,22 +41,22 @@ const TOPIC_SETTINGS = 50;
 const OTHERS_MAX = 5_000;
 
 export const describeConfigs = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeConfigsApi,
     handle: async (request, { caller }) => {
       const { resources } = request;
       const others = resources.filter(
         ({ resourceType }) => resourceType !== CONFIG_RESOURCE_TYPE.topic,
       );
-      checkCount('resources', resources.length);
-      checkCount('brokers and groups', others.length, OTHERS_MAX);
+      checkRequestEntryCount('resources', resources.length);
+      checkRequestEntryCount('brokers and groups', others.length, OTHERS_MAX);
       const handle = (resource: DescribeConfigsResource): Promise<DescribeConfigsResult> =>
         describe(deps, caller, resource, request);
       const results = await processInSlices(deps, resources, {
         key: DescribeConfigsApi.key,
         caller,
         sizeOf: () => TOPIC_SETTINGS,
-        handle: (part) => handleEntries(deps, part, { handle, refuse }),
+        handle: (part) => handleKafkaRequestEntries(deps, part, { handle, refuse }),
       });
       return describeConfigsResponse({ results });
     },
@@ -117,7 +117,7 @@ async function entriesOf(
       await brokerSettings.describe(caller, undefined);
       return [];
     default:
-      throw new ApiError('INVALID_REQUEST', `${resourceKey(resource)} has no settings`);
+      throw new ApiError('INVALID_REQUEST', `${configResourceKey(resource)} has no settings`);
   }
 }
 

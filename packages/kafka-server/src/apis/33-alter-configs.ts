@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { AlterConfigsResource } from '@relevo/kafka-protocol/gen/alter-configs-request';
 import { AlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
-import { resolveReplacement } from '@relevo/services/core/setting-changes';
+import { resolveSettingsReplacement } from '@relevo/services/core/setting-changes';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { defineAlterConfigsApi } from '../config-resources.ts';
@@ -10,7 +10,7 @@ import { defineAlterConfigsApi } from '../config-resources.ts';
 export const alterConfigs = (deps: ApiDeps): KafkaApi =>
   defineAlterConfigsApi(deps, AlterConfigsApi, (resource: AlterConfigsResource) => {
     const wanted = settingsOf(resource);
-    return (present) => resolveReplacement(present, wanted);
+    return (present) => resolveSettingsReplacement(present, wanted);
   });
 
 const settingsOf = ({ configs }: AlterConfigsResource): ReadonlyMap<string, string> =>

@@ -7,7 +7,7 @@ import { alterReplicaLogDirsResponse } from '@relevo/kafka-protocol/gen/alter-re
 import type { AlterReplicaLogDirsResponse } from '@relevo/kafka-protocol/gen/alter-replica-log-dirs-response';
 import { AlterReplicaLogDirsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 /** After this error, `kafka-reassign-partitions` retries until the replica has been created. */
@@ -15,7 +15,7 @@ const REPLICA_NOT_AVAILABLE = 9;
 const LOG_DIR_NOT_FOUND = 57;
 
 export const alterReplicaLogDirs = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...AlterReplicaLogDirsApi,
     handle: (request, { caller }) => {
       const { directory, topics } = deps.logs.describe(caller, [], 'alterCluster');

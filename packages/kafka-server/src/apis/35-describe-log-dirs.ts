@@ -10,12 +10,12 @@ import {
 import type { DescribeLogDirsTopic } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
 import type { LogDir } from '@relevo/services/core/log-dirs';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
 export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeLogDirsApi,
     handle: ({ topics }, { caller }) => {
       const found = deps.logs.describe(caller, topics?.map(({ topic }) => topic) ?? []);

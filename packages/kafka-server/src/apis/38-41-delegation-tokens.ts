@@ -20,7 +20,7 @@ import type { KafkaApi } from '../api.ts';
 const DELEGATION_TOKEN_AUTH_DISABLED = 61;
 const DELEGATION_TOKEN_REQUEST_NOT_ALLOWED = 64;
 
-export const delegationTokens = (): readonly KafkaApi[] => [
+export const refusedDelegationTokenApis = (): readonly KafkaApi[] => [
   refusing(CreateDelegationTokenApi, createDelegationTokenResponse),
   refusing(RenewDelegationTokenApi, renewDelegationTokenResponse),
   refusing(ExpireDelegationTokenApi, expireDelegationTokenResponse),

@@ -6,8 +6,8 @@ import {
   deletableGroupResult,
   deleteGroupsResponse,
 } from '@relevo/kafka-protocol/gen/delete-groups-response';
-import { distinct } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
@@ -18,10 +18,10 @@ export interface DeleteGroupsDeps {
 }
 
 export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DeleteGroupsApi,
     handle: async ({ groupsNames }, { caller }) => {
-      const results = distinct('groups', groupsNames).map(async (groupId) => {
+      const results = distinctRequestEntries('groups', groupsNames).map(async (groupId) => {
         try {
           await withCoordinatorErrorCodes(deps.groupAdmin.deleteHere(caller, groupId));
           return deletableGroupResult({ groupId });

@@ -13,18 +13,18 @@ import type {
 } from '@relevo/kafka-protocol/gen/elect-leaders-response';
 import type { ElectionOutcome } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { handleEntries } from '../entries.ts';
+import { handleKafkaRequestEntries } from '../entries.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
 
 const PREFERRED = 0;
 
 export const electLeaders = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ElectLeadersApi,
     handle: async ({ electionType, topicPartitions, timeoutMs }, { caller }) => {
       if (electionType !== PREFERRED) throw unclean();
@@ -32,8 +32,11 @@ export const electLeaders = (deps: ApiDeps): KafkaApi =>
         const { results } = await deps.admin.electPreferredLeaders(caller, '', []);
         return electLeadersResponse({ replicaElectionResults: byTopic(results) });
       }
-      checkCount('partitions', topicPartitions.flatMap(({ partitions }) => partitions).length);
-      const replicaElectionResults = await handleEntries(deps, topicPartitions, {
+      checkRequestEntryCount(
+        'partitions',
+        topicPartitions.flatMap(({ partitions }) => partitions).length,
+      );
+      const replicaElectionResults = await handleKafkaRequestEntries(deps, topicPartitions, {
         handle: (asked) => elect(deps, caller, asked),
         refuse: refused,
         timeoutMs,

@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka-protocol/gen/incremental-alter-configs-request';
-import { resolveIncrementalChanges } from '@relevo/services/core/setting-changes';
+import { resolveIncrementalSettings } from '@relevo/services/core/setting-changes';
 import type { SettingChange } from '@relevo/services/core/setting-changes';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
@@ -17,7 +17,7 @@ const OPERATIONS = ['set', 'unset', 'append', 'subtract'] as const;
 export const incrementalAlterConfigs = (deps: ApiDeps): KafkaApi =>
   defineAlterConfigsApi(deps, IncrementalAlterConfigsApi, (resource: AlterConfigsResource) => {
     const changes = changesOf(resource);
-    return (present) => resolveIncrementalChanges(present, changes);
+    return (present) => resolveIncrementalSettings(present, changes);
   });
 
 const changesOf = ({ configs }: AlterConfigsResource): readonly SettingChange[] =>

@@ -6,12 +6,12 @@ import type { ReassignablePartitionResponse } from '@relevo/kafka-protocol/gen/a
 import { AlterPartitionReassignmentsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MoveOutcome } from '@relevo/services/core/reassignment-service';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
-import type { KafkaApi, KafkaClient } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
+import type { KafkaApi, KafkaClientState } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
 export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...AlterPartitionReassignmentsApi,
     handle: async ({ topics, allowReplicationFactorChange }, { caller, client }) => {
       const targets = topics.flatMap(({ name: topic, partitions }) =>
@@ -58,7 +58,10 @@ type Outcome = Pick<MoveOutcome, 'error' | 'message'>;
  * Refuses replica lists that the controller would misunderstand: an empty list, which it reads as a
  * cancellation, and a list of just the one broker that `kafka.proxy` shows to clients.
  */
-function problemOf({ replicas }: ReassignablePartition, client: KafkaClient): Outcome | undefined {
+function problemOf(
+  { replicas }: ReassignablePartition,
+  client: KafkaClientState,
+): Outcome | undefined {
   const error = 'INVALID_REPLICA_ASSIGNMENT';
   if (replicas?.length === 0)
     return {

@@ -4,11 +4,11 @@ import { listPartitionReassignmentsResponse } from '@relevo/kafka-protocol/gen/l
 import type { OngoingPartitionReassignment } from '@relevo/kafka-protocol/gen/list-partition-reassignments-response';
 import type { Reassignment } from '@relevo/services/core/reassignment-service';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 export const listPartitionReassignments = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ListPartitionReassignmentsApi,
     handle: async ({ topics: asked }, { caller }) => {
       const moving = await deps.moves.reassignments(caller);

@@ -8,14 +8,14 @@ import type {
   EntryData,
 } from '@relevo/kafka-protocol/gen/describe-client-quotas-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { ENTITY_FIELDS, quotaEntityParts } from '../quota-entities.ts';
+import { QUOTA_ENTITY_FIELDS, quotaEntityParts } from '../quota-entities.ts';
 
 const MATCH = { name: 0, default: 1, any: 2 };
 
 export const describeClientQuotas = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeClientQuotasApi,
     handle: async ({ components, strict }, { caller }) => {
       const quotas = await deps.securityAdmin.describe(caller, 'quotas');
@@ -45,7 +45,7 @@ const matches = ({ entityType, matchType, match }: ComponentData, part: EntityDa
 
 function checkFilter(components: readonly ComponentData[]): void {
   const types = new Set(components.map(({ entityType }) => entityType));
-  if ([...types].some((type) => !ENTITY_FIELDS.has(type))) {
+  if ([...types].some((type) => !QUOTA_ENTITY_FIELDS.has(type))) {
     throw new ApiError(
       types.has('') ? 'INVALID_REQUEST' : 'UNSUPPORTED_VERSION',
       'unknown type of entity: use user, client-id or ip',

@@ -5,7 +5,7 @@ import { AlterClientQuotasApi } from '@relevo/kafka-protocol/gen/apis';
 import { quotaRecord } from '@relevo/services/security/security-records';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { echoedEntityParts, parseQuotaEntity } from '../quota-entities.ts';
+import { echoedQuotaEntityParts, parseQuotaEntity } from '../quota-entities.ts';
 import { securityChanges } from '../security-changes.ts';
 
 const WHOLE = /^(producer_byte|consumer_byte|connection_creation)_rate$/;
@@ -32,7 +32,7 @@ export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
       alterClientQuotasResponse({
         entries: outcomes.map((outcome) => ({
           ...outcome,
-          entity: echoedEntityParts(outcome.entry.entity),
+          entity: echoedQuotaEntityParts(outcome.entry.entity),
         })),
       }),
   });

@@ -8,7 +8,7 @@ import {
 } from '@relevo/kafka-protocol/gen/describe-user-scram-credentials-response';
 import type { CredentialInfo } from '@relevo/kafka-protocol/gen/describe-user-scram-credentials-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 
@@ -16,7 +16,7 @@ const TWICE = new ApiError('DUPLICATE_RESOURCE', 'the request names this user tw
 const UNKNOWN = new ApiError('RESOURCE_NOT_FOUND', 'this user has no password');
 
 export const describeUserScramCredentials = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeUserScramCredentialsApi,
     handle: async ({ users }, { caller }) => {
       const known = new Map<string, CredentialInfo[]>();

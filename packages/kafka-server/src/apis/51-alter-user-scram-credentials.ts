@@ -7,7 +7,7 @@ import type {
 } from '@relevo/kafka-protocol/gen/alter-user-scram-credentials-request';
 import { alterUserScramCredentialsResponse } from '@relevo/kafka-protocol/gen/alter-user-scram-credentials-response';
 import { AlterUserScramCredentialsApi } from '@relevo/kafka-protocol/gen/apis';
-import { passwordRecord, passwordRemoval } from '@relevo/services/security/security-records';
+import { passwordRecord, passwordRemovalRecord } from '@relevo/services/security/security-records';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';
@@ -36,7 +36,7 @@ export const alterUserScramCredentials = (deps: ApiDeps): KafkaApi =>
       return [
         'salt' in change
           ? passwordRecord(passwords, { ...change, user, mechanism })
-          : passwordRemoval(passwords, user, mechanism),
+          : passwordRemovalRecord(passwords, user, mechanism),
       ];
     },
     responseOf: (outcomes) =>

@@ -17,7 +17,7 @@ import type {
 } from '@relevo/kafka-protocol/gen/describe-quorum-response';
 import type { ClusterDescription } from '@relevo/services/core/admin';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 
@@ -27,7 +27,7 @@ const METADATA_TOPIC = '__cluster_metadata';
 const LISTENER = 'GRPC';
 
 export const describeQuorum = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeQuorumApi,
     handle: async ({ topics }, { caller }) => {
       const cluster = await deps.admin.describeCluster(caller);

@@ -5,7 +5,7 @@ import {
   describeClusterResponse,
 } from '@relevo/kafka-protocol/gen/describe-cluster-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
 import { pickReportedController } from './03-metadata.ts';
@@ -17,7 +17,7 @@ const MISMATCHED_ENDPOINT_TYPE = 114;
 const UNSUPPORTED_ENDPOINT_TYPE = 115;
 
 export const describeCluster = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeClusterApi,
     handle: (request, { caller, client }) => {
       const { endpointType } = request;

@@ -13,9 +13,9 @@ import type {
   TopicResponse,
 } from '@relevo/kafka-protocol/gen/describe-producers-response';
 import type { Caller } from '@relevo/services/core/caller';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { processInSlices } from '../in-slices.ts';
@@ -23,7 +23,7 @@ import { mergeByKey } from '../merge-by-key.ts';
 import { errorCodeForTopicName } from '../topic-names.ts';
 
 export const describeProducers = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeProducersApi,
     handle: async (request, { caller }) => {
       const topics = await processInSlices(deps, topicsOnce(request.topics), {
@@ -61,7 +61,7 @@ function describeTopic(
   caller: Caller,
   { name, partitionIndexes }: TopicRequest,
 ): TopicResponse {
-  checkCount('partitions', partitionIndexes.length);
+  checkRequestEntryCount('partitions', partitionIndexes.length);
   const partitions = partitionIndexes.map((partition) => describe(deps, caller, name, partition));
   return topicResponse({ name, partitions });
 }

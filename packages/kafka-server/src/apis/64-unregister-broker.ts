@@ -2,11 +2,11 @@
 import { UnregisterBrokerApi } from '@relevo/kafka-protocol/gen/apis';
 import { unregisterBrokerResponse } from '@relevo/kafka-protocol/gen/unregister-broker-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 export const unregisterBroker = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...UnregisterBrokerApi,
     handle: async ({ brokerId }, { caller }) => {
       await deps.admin.unregisterBroker(caller, brokerId);

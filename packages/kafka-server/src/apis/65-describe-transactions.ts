@@ -6,23 +6,27 @@ import {
   transactionState,
 } from '@relevo/kafka-protocol/gen/describe-transactions-response';
 import type { TransactionState } from '@relevo/kafka-protocol/gen/describe-transactions-response';
-import { distinct } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { handleEntries } from '../entries.ts';
+import { handleKafkaRequestEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
-import { coordinatorError } from '../transaction-api.ts';
+import { transactionCoordinatorError } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 export const describeTransactions = (deps: TransactionApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeTransactionsApi,
     handle: async ({ transactionalIds }, { caller }) =>
       describeTransactionsResponse({
-        transactionStates: await handleEntries(deps, distinct('ids', transactionalIds), {
-          handle: async (id) => described(await deps.transactionAdmin.describe(caller, id)),
-          refuse: refused,
-        }),
+        transactionStates: await handleKafkaRequestEntries(
+          deps,
+          distinctRequestEntries('ids', transactionalIds),
+          {
+            handle: async (id) => described(await deps.transactionAdmin.describe(caller, id)),
+            refuse: refused,
+          },
+        ),
       }),
     refuse: (error, { transactionalIds }) =>
       describeTransactionsResponse({
@@ -42,4 +46,4 @@ const described = (found: TransactionDescription): TransactionState =>
   });
 
 const refused = (error: WireError, transactionalId: string): TransactionState =>
-  transactionState({ transactionalId, errorCode: coordinatorError(error) });
+  transactionState({ transactionalId, errorCode: transactionCoordinatorError(error) });

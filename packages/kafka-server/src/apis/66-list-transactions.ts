@@ -3,13 +3,13 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { isTransactionState } from '@relevo/coordination/transactions/transaction';
 import { ListTransactionsApi } from '@relevo/kafka-protocol/gen/apis';
 import { listTransactionsResponse } from '@relevo/kafka-protocol/gen/list-transactions-response';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 export const listTransactions = (deps: TransactionApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ListTransactionsApi,
     handle: async (request, { caller }) => {
       const { stateFilters: states, producerIdFilters: producerIds, durationFilter } = request;

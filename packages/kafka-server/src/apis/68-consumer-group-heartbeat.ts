@@ -11,7 +11,7 @@ import {
   topicPartitions,
 } from '@relevo/kafka-protocol/gen/consumer-group-heartbeat-response';
 import type { ConsumerGroupHeartbeatResponse } from '@relevo/kafka-protocol/gen/consumer-group-heartbeat-response';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { validTopicNames } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
 
@@ -29,7 +29,7 @@ export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
       subscribedTopicRegex: regex,
       topicPartitions: owned,
     } = request;
-    checkCount('topics', names?.length ?? 0);
+    checkRequestEntryCount('topics', names?.length ?? 0);
     // In version 0, the broker gives a joining member its id. Later, members choose their own.
     const needsId = version === 0 && memberEpoch === 0 && memberId === '';
     return {

@@ -18,8 +18,8 @@ import type {
   DescribedGroup,
   Member,
 } from '@relevo/kafka-protocol/gen/consumer-group-describe-response';
-import { distinct } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import {
   OPERATIONS_NOT_REQUESTED,
@@ -34,11 +34,11 @@ const CLASSIC = 0;
 const CONSUMER = 1;
 
 export const consumerGroupDescribe = (deps: GroupApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ConsumerGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, call) => {
       const { caller } = call;
-      const groups = distinct('groups', groupIds).map(async (groupId) => {
+      const groups = distinctRequestEntries('groups', groupIds).map(async (groupId) => {
         const authorizedOperations = includeAuthorizedOperations
           ? operationsOf(deps.topics, caller, 'group', groupId)
           : OPERATIONS_NOT_REQUESTED;

@@ -5,7 +5,7 @@ import {
   listConfigResourcesResponse,
 } from '@relevo/kafka-protocol/gen/list-config-resources-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
 
@@ -13,7 +13,7 @@ import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
 const TYPES_FROM = 1;
 
 export const listConfigResources = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ListConfigResourcesApi,
     handle: ({ resourceTypes }, { caller, client, version }) => {
       const { topics, groups } = deps.admin.listConfigured(caller);

@@ -8,23 +8,23 @@ import {
   describeTopicPartitionsResponseTopic,
 } from '@relevo/kafka-protocol/gen/describe-topic-partitions-response';
 import type { Cursor } from '@relevo/kafka-protocol/gen/describe-topic-partitions-response';
-import { distinct } from '@relevo/services/core/request-limits';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import type { MissingTopic, Topic } from '@relevo/services/core/topic-metadata-service';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { authorizedOperations } from '../authorized-operations.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import { partitionViews } from '../partition-view.ts';
+import { createPartitionDescriber } from '../partition-view.ts';
 
 /** Limit for the partitions in one response. */
 const PARTITIONS_MAX = 2000;
 
 export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeTopicPartitionsApi,
     handle: async (request, { caller, client }) => {
-      const asked = distinct(
+      const asked = distinctRequestEntries(
         'topics',
         request.topics.map(({ name }) => name),
       );
@@ -35,7 +35,7 @@ export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
       ) {
         throw new ApiError('LEADER_NOT_AVAILABLE', 'this broker does not know all topics: retry');
       }
-      const viewOf = partitionViews(deps.endpoints, client);
+      const viewOf = createPartitionDescriber(deps.endpoints, client);
       const { pages, nextCursor } = pageOf(found.topics, request);
       const topics = pages.map(({ topic, from, to }) => {
         const { name } = topic;

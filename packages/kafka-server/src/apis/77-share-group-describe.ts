@@ -7,11 +7,11 @@ import {
 } from '@relevo/kafka-protocol/gen/share-group-describe-response';
 import type { Member } from '@relevo/kafka-protocol/gen/share-group-describe-response';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
-import { distinct } from '@relevo/services/core/request-limits';
-import { defineApi } from '../api.ts';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
-import { handleEntries } from '../entries.ts';
+import { handleKafkaRequestEntries } from '../entries.ts';
 import type { EntriesDeps } from '../entries.ts';
 import { formatClientHost, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
@@ -24,28 +24,32 @@ export interface QueueApiDeps extends EntriesDeps {
 }
 
 export const shareGroupDescribe = (deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ShareGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
-      const groups = await handleEntries(deps, distinct('groups', groupIds), {
-        handle: async (group) => {
-          const { state, epoch, members } = await withCoordinatorErrorCodes(
-            deps.queues.members(caller, group),
-          );
-          return describedGroup({
-            groupId: group,
-            groupState: state,
-            groupEpoch: epoch,
-            assignmentEpoch: epoch,
-            assignorName: ASSIGNOR,
-            members: members.map(memberOf),
-            authorizedOperations: includeAuthorizedOperations
-              ? authorizedOperations(deps.topics, caller, 'group', group)
-              : OPERATIONS_NOT_REQUESTED,
-          });
+      const groups = await handleKafkaRequestEntries(
+        deps,
+        distinctRequestEntries('groups', groupIds),
+        {
+          handle: async (group) => {
+            const { state, epoch, members } = await withCoordinatorErrorCodes(
+              deps.queues.members(caller, group),
+            );
+            return describedGroup({
+              groupId: group,
+              groupState: state,
+              groupEpoch: epoch,
+              assignmentEpoch: epoch,
+              assignorName: ASSIGNOR,
+              members: members.map(memberOf),
+              authorizedOperations: includeAuthorizedOperations
+                ? authorizedOperations(deps.topics, caller, 'group', group)
+                : OPERATIONS_NOT_REQUESTED,
+            });
+          },
+          refuse: (error, groupId) => describedGroup({ groupId, ...error }),
         },
-        refuse: (error, groupId) => describedGroup({ groupId, ...error }),
-      });
+      );
       return shareGroupDescribeResponse({ groups });
     },
     refuse: (error, { groupIds }) =>

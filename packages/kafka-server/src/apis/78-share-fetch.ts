@@ -13,11 +13,15 @@ import type {
 } from '@relevo/kafka-protocol/gen/share-fetch-response';
 import { INITIAL_SHARE_SESSION_EPOCH, partitionKey } from '@relevo/queues/services/share-sessions';
 import type { ShareOutcome } from '@relevo/queues/services/share-sessions';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { shareRequestOf } from '../shares/acknowledgements.ts';
-import { byTopic, fetchError, acknowledgementError } from '../shares/share-responses.ts';
-import type { PartitionAnswer, ShareApiDeps } from '../shares/share-responses.ts';
+import {
+  groupShareResultsByTopic,
+  shareFetchError,
+  acknowledgementError,
+} from '../shares/share-responses.ts';
+import type { SharePartitionResult, ShareApiDeps } from '../shares/share-responses.ts';
 
 /** Values of `shareAcquireMode`: acquire whole batches, or at most `maxRecords` records. */
 const BATCH_OPTIMIZED = 0;
@@ -30,7 +34,7 @@ export interface ShareFetchDeps extends ShareApiDeps {
 }
 
 export const shareFetch = (deps: ShareFetchDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ShareFetchApi,
     handle: (request, call) =>
       serve(deps, request, call).catch(async (error: unknown) => {
@@ -60,7 +64,7 @@ async function serve(
     isRelayed: call.client.onlyBroker !== undefined,
   };
   const outcome = await deps.shareSessions.fetch(call.caller, fetch, (stop) => call.onGone(stop));
-  const topics = byTopic(deps, call, answersOf(outcome));
+  const topics = groupShareResultsByTopic(deps, call, answersOf(outcome));
   const { partitions: parts, lockDurationMs } = outcome;
   const isRefused = parts.length > 0 && parts.every(({ kind }) => kind === 'refused');
   if (isRefused && topics.nodeEndpoints.length === 0) await pause(deps, request);
@@ -84,8 +88,8 @@ function validate({ shareAcquireMode: mode, ...request }: ShareFetchRequest): st
 function answersOf({
   acknowledged,
   partitions,
-}: ShareOutcome): Iterable<PartitionAnswer<PartitionData>> {
-  const answers = new Map<string, PartitionAnswer<PartitionData>>();
+}: ShareOutcome): Iterable<SharePartitionResult<PartitionData>> {
+  const answers = new Map<string, SharePartitionResult<PartitionData>>();
   for (const { at, refusal } of acknowledged) {
     const { errorCode, errorMessage } = acknowledgementError(refusal);
     const data = partitionData({
@@ -98,7 +102,7 @@ function answersOf({
     const key = partitionKey(part.at);
     const isRefused = part.kind === 'refused';
     const fetched = isRefused
-      ? fetchError(part)
+      ? shareFetchError(part)
       : { records: part.batches, acquiredRecords: part.ranges };
     const data = partitionData({ ...answers.get(key)?.data, ...fetched });
     answers.set(key, { at: part.at, isRefused, data });

@@ -1,14 +1,14 @@
 /** ShareAcknowledge: acknowledges records without fetching more. With epoch -1 it then ends the share session. */
 import { ShareAcknowledgeApi } from '@relevo/kafka-protocol/gen/apis';
 import { shareAcknowledgeResponse } from '@relevo/kafka-protocol/gen/share-acknowledge-response';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { shareRequestOf } from '../shares/acknowledgements.ts';
-import { byTopic, acknowledgementError } from '../shares/share-responses.ts';
+import { groupShareResultsByTopic, acknowledgementError } from '../shares/share-responses.ts';
 import type { ShareApiDeps } from '../shares/share-responses.ts';
 
 export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...ShareAcknowledgeApi,
     handle: async (request, call) => {
       const outcome = await deps.shareSessions.acknowledge(call.caller, shareRequestOf(request));
@@ -18,7 +18,7 @@ export const shareAcknowledge = (deps: ShareApiDeps): KafkaApi =>
         data: acknowledgementError(refusal),
       }));
       return shareAcknowledgeResponse({
-        ...byTopic(deps, call, answers),
+        ...groupShareResultsByTopic(deps, call, answers),
         acquisitionLockTimeoutMs: outcome.lockDurationMs,
       });
     },

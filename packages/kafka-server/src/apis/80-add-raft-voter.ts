@@ -5,11 +5,11 @@
 import { addRaftVoterResponse } from '@relevo/kafka-protocol/gen/add-raft-voter-response';
 import { AddRaftVoterApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 export const addRaftVoter = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...AddRaftVoterApi,
     handle: async ({ clusterId, voterId, voterDirectoryId }, { caller }) => {
       const voter = { nodeId: voterId, directoryId: voterDirectoryId };

@@ -2,11 +2,11 @@
 import { RemoveRaftVoterApi } from '@relevo/kafka-protocol/gen/apis';
 import { removeRaftVoterResponse } from '@relevo/kafka-protocol/gen/remove-raft-voter-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 export const removeRaftVoter = (deps: ApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...RemoveRaftVoterApi,
     handle: async ({ clusterId, voterId, voterDirectoryId }, { caller }) => {
       const voter = { nodeId: voterId, directoryId: voterDirectoryId };

@@ -6,19 +6,19 @@ import {
   describeShareGroupOffsetsResponsePartition as partitionResult,
   describeShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka-protocol/gen/describe-share-group-offsets-response';
-import type { TopicOutcome } from '@relevo/queues/services/queue-admin';
-import { defineApi } from '../api.ts';
+import type { QueueTopicOutcome } from '@relevo/queues/services/queue-admin';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { handleEntries } from '../entries.ts';
+import { handleKafkaRequestEntries } from '../entries.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
-import { partitionError } from '../shares/share-responses.ts';
+import { sharePartitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
 
 export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DescribeShareGroupOffsetsApi,
     handle: async (request, { caller }) => {
-      const groups = await handleEntries(deps, request.groups, {
+      const groups = await handleKafkaRequestEntries(deps, request.groups, {
         handle: async ({ groupId, topics: asked }) => {
           const named = asked?.map(({ topicName: topic, partitions }) => ({ topic, partitions }));
           const found = await withCoordinatorErrorCodes(
@@ -26,12 +26,12 @@ export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
           );
           const topics = found.map((topic) =>
             topicResult({
-              ...topicFields(topic),
+              ...topicNameAndIdFields(topic),
               partitions: topic.partitions.map((one) =>
                 partitionResult({
                   ...one,
                   partitionIndex: one.partition,
-                  ...partitionError(topic.refusal),
+                  ...sharePartitionError(topic.refusal),
                 }),
               ),
             }),
@@ -49,8 +49,8 @@ export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
   });
 
 /** Returns a topic's name and id for the response. The id is omitted if the topic does not exist. */
-export const topicFields = ({
+export const topicNameAndIdFields = ({
   topic: topicName,
   topicId,
-}: TopicOutcome): { readonly topicName: string; readonly topicId?: string } =>
+}: QueueTopicOutcome): { readonly topicName: string; readonly topicId?: string } =>
   topicId === undefined ? { topicName } : { topicName, topicId };

@@ -5,15 +5,15 @@ import {
   alterShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka-protocol/gen/alter-share-group-offsets-response';
 import { AlterShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
-import { partitionError } from '../shares/share-responses.ts';
+import { sharePartitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
-import { topicFields } from './90-describe-share-group-offsets.ts';
+import { topicNameAndIdFields } from './90-describe-share-group-offsets.ts';
 
 export const alterShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...AlterShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {
       const starts = topics.map(({ topicName: topic, partitions }) => ({
@@ -28,9 +28,9 @@ export const alterShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
       );
       const responses = outcomes.map((topic) =>
         topicResult({
-          ...topicFields(topic),
+          ...topicNameAndIdFields(topic),
           partitions: topic.partitions.map(({ partition: partitionIndex, refusal }) =>
-            partitionResult({ partitionIndex, ...partitionError(refusal) }),
+            partitionResult({ partitionIndex, ...sharePartitionError(refusal) }),
           ),
         }),
       );

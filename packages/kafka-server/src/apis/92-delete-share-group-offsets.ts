@@ -7,15 +7,15 @@ import {
   deleteShareGroupOffsetsResponse,
   deleteShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka-protocol/gen/delete-share-group-offsets-response';
-import { defineApi } from '../api.ts';
+import { defineKafkaApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { withCoordinatorErrorCodes } from '../group-api.ts';
-import { partitionError } from '../shares/share-responses.ts';
+import { sharePartitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
-import { topicFields } from './90-describe-share-group-offsets.ts';
+import { topicNameAndIdFields } from './90-describe-share-group-offsets.ts';
 
 export const deleteShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
-  defineApi(deps, {
+  defineKafkaApi(deps, {
     ...DeleteShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {
       const names = topics.map(({ topicName }) => topicName);
@@ -23,7 +23,7 @@ export const deleteShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
         deps.queues.deleteOffsets(caller, groupId, names),
       );
       const responses = outcomes.map((topic) =>
-        topicResult({ ...topicFields(topic), ...partitionError(topic.refusal) }),
+        topicResult({ ...topicNameAndIdFields(topic), ...sharePartitionError(topic.refusal) }),
       );
       return deleteShareGroupOffsetsResponse({ responses });
     },

@@ -11,19 +11,19 @@ import type { ListGroupsResponse } from '@relevo/kafka-protocol/gen/list-groups-
 import { listTransactionsResponse } from '@relevo/kafka-protocol/gen/list-transactions-response';
 import type { ListTransactionsResponse } from '@relevo/kafka-protocol/gen/list-transactions-response';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Operation } from '@relevo/services/core/operations';
-import { checkCount } from '@relevo/services/core/request-limits';
+import type { AclGuardedOperation } from '@relevo/services/core/operations';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { RoutedRequest, RequestRouter } from '@relevo/services/core/request-router';
-import { logFieldsOf } from '../api.ts';
-import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
+import { kafkaCallerLogFields } from '../api.ts';
+import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import { sendToBrokers } from './send-to-brokers.ts';
 import type { SendToBrokersDeps } from './send-to-brokers.ts';
-import { withHandler } from './request-sender.ts';
+import { withKafkaApiHandler } from './request-sender.ts';
 import type { RequestSender } from './request-sender.ts';
 
 /** The APIs whose requests name a single group, by API key, with the operation to authorize. */
-const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {
+const OF_ONE_GROUP: Readonly<Record<number, AclGuardedOperation>> = {
   11: 'joinGroup',
   12: 'joinGroup',
   13: 'removeMember',
@@ -61,9 +61,9 @@ export function routeToCoordinator(
     thrown: unknown,
     request: unknown,
     call: KafkaCall,
-    respond: Respond<Response>,
+    respond: SendKafkaResponse<Response>,
   ): void => {
-    const error = wireErrorOf(thrown, deps.logger, logFieldsOf(api.key, call));
+    const error = wireErrorOf(thrown, deps.logger, kafkaCallerLogFields(api.key, call));
     const refusal = api.refuse?.(error, request, call);
     if (refusal === undefined) call.client.close();
     // The cast is safe: `api.refuse` returns this API's response type.
@@ -71,12 +71,12 @@ export function routeToCoordinator(
   };
 
   const perGroup = <Request extends object, Response>(
-    operation: Operation,
+    operation: AclGuardedOperation,
     groupsOf: (request: Request) => readonly string[],
     only: (request: Request, groups: ReadonlySet<string>) => Request,
     join: (responses: readonly Response[]) => Response,
   ): KafkaApi =>
-    withHandler<Request, Response>(api, (request, call, respond) => {
+    withKafkaApiHandler<Request, Response>(api, (request, call, respond) => {
       const { transactionalId, subscribedTopicNames: topics }: Named = request;
       const routed = { caller: call.caller, operation, transactionalId, topics };
       locateAll(routing, routed, groupsOf(request)).then(
@@ -100,7 +100,7 @@ export function routeToCoordinator(
     join: (responses: readonly Response[], caller: Caller) => Response,
     brokers: (caller: Caller) => readonly BrokerId[] = () => routing.brokers(),
   ): KafkaApi =>
-    withHandler<unknown, Response>(api, (request, call, respond) => {
+    withKafkaApiHandler<unknown, Response>(api, (request, call, respond) => {
       const requests = new Map(brokers(call.caller).map((id) => [id, request]));
       sendToBrokers<unknown, Response>(options, requests, call, (all) => {
         if (all.length > 0) respond(join(all, call.caller));
@@ -168,7 +168,7 @@ async function locateAll(
   routed: RoutedRequest,
   names: readonly string[],
 ): Promise<ReadonlyMap<BrokerId, ReadonlySet<string>>> {
-  checkCount('groups', names.length);
+  checkRequestEntryCount('groups', names.length);
   const found = new Map<BrokerId, Set<string>>();
   for (const name of names) {
     const brokerId = await routing.coordinator(routed, name);

@@ -16,11 +16,11 @@ import type { ListOffsetsResponse } from '@relevo/kafka-protocol/gen/list-offset
 import type { OffsetForLeaderEpochRequest } from '@relevo/kafka-protocol/gen/offset-for-leader-epoch-request';
 import { offsetForLeaderEpochResponse } from '@relevo/kafka-protocol/gen/offset-for-leader-epoch-response';
 import type { OffsetForLeaderEpochResponse } from '@relevo/kafka-protocol/gen/offset-for-leader-epoch-response';
-import type { Operation } from '@relevo/services/core/operations';
+import type { AclGuardedOperation } from '@relevo/services/core/operations';
 import type { KafkaApi } from '../api.ts';
 import { sendToBrokers } from './send-to-brokers.ts';
 import type { SendToBrokersDeps } from './send-to-brokers.ts';
-import { withHandler } from './request-sender.ts';
+import { withKafkaApiHandler } from './request-sender.ts';
 import type { RequestSender } from './request-sender.ts';
 import { splitPartitionsByBroker, splitTopicsByBroker } from './leaders.ts';
 
@@ -35,14 +35,14 @@ export function routeToLeader(
 ): KafkaApi | undefined {
   /** Builds a handler that splits a request by partition leader, forwards the parts, and merges the responses. */
   const split = <Request extends WithTopics, Response extends WithTopics>(
-    operation: Operation,
+    operation: AclGuardedOperation,
     parts: (
       topics: Request['topics'],
       leader: (topic: string, partition: number) => BrokerId,
     ) => ReadonlyMap<BrokerId, Request['topics']>,
     responseOf: (joined: { readonly topics: Response['topics'][number][] }) => Response,
   ): KafkaApi =>
-    withHandler<Request, Response>(api, (request, call, respond) => {
+    withKafkaApiHandler<Request, Response>(api, (request, call, respond) => {
       const routed = { caller: call.caller, operation };
       const leader = (topic: string, partition: number): BrokerId =>
         deps.routing.leader(routed, topic, '', partition);

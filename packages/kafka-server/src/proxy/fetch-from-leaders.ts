@@ -23,10 +23,10 @@ import type {
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { RequestRouter } from '@relevo/services/core/request-router';
-import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
+import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { mergeByKey } from '../merge-by-key.ts';
-import { withHandler } from './request-sender.ts';
+import { withKafkaApiHandler } from './request-sender.ts';
 import type { RequestSender } from './request-sender.ts';
 import type { ForwardedOutcome } from './forwarding.ts';
 import { splitPartitionsByBroker } from './leaders.ts';
@@ -51,7 +51,7 @@ export function fetchFromLeaders(
   deps: FetchDeps,
 ): KafkaApi | undefined {
   if (api.key !== FETCH) return undefined;
-  return withHandler<FetchRequest, FetchResponse>(api, (request, call, respond) => {
+  return withKafkaApiHandler<FetchRequest, FetchResponse>(api, (request, call, respond) => {
     new ProxiedFetch({ api, ask, deps }, request, call, respond).start();
   });
 }
@@ -71,7 +71,7 @@ class ProxiedFetch {
   readonly #context: FetchContext;
   readonly #request: FetchRequest;
   readonly #call: KafkaCall;
-  readonly #respond: Respond<FetchResponse>;
+  readonly #respond: SendKafkaResponse<FetchResponse>;
   readonly #topics: ReadonlyMap<BrokerId, readonly FetchTopic[]>;
   #deadlineMs: number;
   /** The last answer of each leader. */
@@ -84,7 +84,7 @@ class ProxiedFetch {
     context: FetchContext,
     request: FetchRequest,
     call: KafkaCall,
-    respond: Respond<FetchResponse>,
+    respond: SendKafkaResponse<FetchResponse>,
   ) {
     this.#context = context;
     this.#call = call;

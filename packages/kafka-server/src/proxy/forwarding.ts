@@ -20,8 +20,8 @@ import {
 import type { ForwardedRequest, ForwardedResponse } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
-import { FORWARDING_BYTES, kafkaCaller } from '../api.ts';
-import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
+import { FORWARDING_ENVELOPE_BYTES, kafkaCaller } from '../api.ts';
+import type { KafkaApi, KafkaCall, KafkaClientState } from '../api.ts';
 
 export type ForwardedOutcome<Response> =
   | {
@@ -108,7 +108,7 @@ export class RequestForwarder {
   }
 
   get #bytesMax(): number {
-    return this.#deps.brokerCalls.messageBytesMax - FORWARDING_BYTES;
+    return this.#deps.brokerCalls.messageBytesMax - FORWARDING_ENVELOPE_BYTES;
   }
 
   // ----------------------------------------------------------------------- for other brokers
@@ -156,7 +156,7 @@ export class RequestForwarder {
     try {
       if (api === undefined) throw new RangeError(`API ${apiKey} is not known here`);
       const request = api.request.decode(message, version);
-      const client: KafkaClient = {
+      const client: KafkaClientState = {
         listener: '',
         peer: clientAddress,
         local: '',

@@ -6,7 +6,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { KafkaApi } from '../api.ts';
 import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
 import type { ConfigResource } from '../config-resources.ts';
-import { withHandler } from './request-sender.ts';
+import { withKafkaApiHandler } from './request-sender.ts';
 
 /** The API keys of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
 const OF_SETTINGS: ReadonlySet<number> = new Set([32, 33, 44]);
@@ -25,9 +25,9 @@ interface SettingsResponse {
   readonly responses?: readonly ConfigResource[];
 }
 
-export function withOwnName(api: KafkaApi, brokerId: BrokerId): KafkaApi | undefined {
+export function withOwnBrokerIdAsResource(api: KafkaApi, brokerId: BrokerId): KafkaApi | undefined {
   if (!OF_SETTINGS.has(api.key)) return undefined;
-  return withHandler<SettingsRequest, SettingsResponse>(api, (request, call, respond) => {
+  return withKafkaApiHandler<SettingsRequest, SettingsResponse>(api, (request, call, respond) => {
     const told = String(call.client.onlyBroker?.nodeId);
     const own = String(brokerId);
     const resources = request.resources.map((one) => renamed(one, told, own));

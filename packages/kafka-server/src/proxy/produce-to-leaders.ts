@@ -21,10 +21,10 @@ import type {
   TopicProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
 import type { RequestRouter } from '@relevo/services/core/request-router';
-import type { KafkaApi, KafkaCall, KafkaClient, Respond } from '../api.ts';
+import type { KafkaApi, KafkaCall, KafkaClientState, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import { mergeByKey } from '../merge-by-key.ts';
-import { withHandler } from './request-sender.ts';
+import { withKafkaApiHandler } from './request-sender.ts';
 import type { RequestSender } from './request-sender.ts';
 import type { ForwardedOutcome } from './forwarding.ts';
 import { splitTopicsByBroker } from './leaders.ts';
@@ -45,8 +45,8 @@ export function produceToLeaders(
   routing: RequestRouter,
 ): KafkaApi | undefined {
   if (api.key !== PRODUCE) return undefined;
-  const places = new WeakMap<KafkaClient, Map<string, Place>>();
-  return withHandler<ProduceRequest, ProduceResponse>(api, (request, call, respond) => {
+  const places = new WeakMap<KafkaClientState, Map<string, Place>>();
+  return withKafkaApiHandler<ProduceRequest, ProduceResponse>(api, (request, call, respond) => {
     const known = places.get(call.client) ?? new Map<string, Place>();
     places.set(call.client, known);
     new ProxiedProduce({ api, ask, routing, places: known }, request, call, respond).start();
@@ -64,7 +64,7 @@ class ProxiedProduce {
   readonly #context: ProduceContext;
   readonly #request: ProduceRequest;
   readonly #call: KafkaCall;
-  readonly #respond: Respond<ProduceResponse>;
+  readonly #respond: SendKafkaResponse<ProduceResponse>;
   readonly #results: TopicProduceResponse[] = [];
   #waiting = 1;
 
@@ -72,7 +72,7 @@ class ProxiedProduce {
     context: ProduceContext,
     request: ProduceRequest,
     call: KafkaCall,
-    respond: Respond<ProduceResponse>,
+    respond: SendKafkaResponse<ProduceResponse>,
   ) {
     this.#context = context;
     this.#request = request;

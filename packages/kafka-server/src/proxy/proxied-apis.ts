@@ -24,7 +24,7 @@ import { routeToCoordinator } from './by-coordinator.ts';
 import { routeToLeader } from './by-leader.ts';
 import { fetchFromLeaders } from './fetch-from-leaders.ts';
 import type { RequestForwarder } from './forwarding.ts';
-import { withOwnName } from './own-name.ts';
+import { withOwnBrokerIdAsResource } from './own-name.ts';
 import { produceToLeaders } from './produce-to-leaders.ts';
 
 /**
@@ -52,7 +52,7 @@ export function proxiedApis(
     fetchFromLeaders(api, ask, deps) ??
     routeToLeader(api, ask, deps) ??
     routeToCoordinator(api, ask, deps) ??
-    withOwnName(api, deps.routing.localId) ??
+    withOwnBrokerIdAsResource(api, deps.routing.localId) ??
     api;
   return new Map([...direct].map(([key, api]) => [key, wrap(api)]));
 }

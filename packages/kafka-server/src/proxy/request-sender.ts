@@ -1,6 +1,6 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { RequestRouter } from '@relevo/services/core/request-router';
-import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
+import type { KafkaApi, KafkaCall, SendKafkaResponse } from '../api.ts';
 import type { ForwardedOutcome, RequestForwarder } from './forwarding.ts';
 
 export interface RequestSenderDeps {
@@ -43,9 +43,9 @@ export function createRequestSender({ routing, forwarding }: RequestSenderDeps):
 }
 
 /** Returns a copy of the API with `serve` as its handler. */
-export const withHandler = <Request, Response>(
+export const withKafkaApiHandler = <Request, Response>(
   api: KafkaApi,
-  serve: (request: Request, call: KafkaCall, respond: Respond<Response>) => void,
+  serve: (request: Request, call: KafkaCall, respond: SendKafkaResponse<Response>) => void,
 ): KafkaApi =>
   // The cast is safe as long as `Request` and `Response` are the message types of `api`.
   ({ ...api, serve: serve as KafkaApi['serve'] });

@@ -9,7 +9,7 @@ import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topic-metadata-service';
 import type { KafkaCall } from '../api.ts';
 import type { BrokerEndpoints } from '../endpoints.ts';
-import { kafkaErrorCode, truncateMessage } from '../error-numbers.ts';
+import { kafkaErrorCode, truncateErrorMessage } from '../error-numbers.ts';
 import { retriableCodeOfError } from '../retried-codes.ts';
 
 export interface ShareApiDeps {
@@ -24,18 +24,23 @@ interface PartitionError {
   readonly errorMessage: string | null;
 }
 
-export const partitionError = (refusal: Refusal | undefined): PartitionError =>
+export const sharePartitionError = (refusal: Refusal | undefined): PartitionError =>
   refusal === undefined
     ? { errorCode: 0, errorMessage: null }
-    : { errorCode: kafkaErrorCode(refusal.code), errorMessage: truncateMessage(refusal.message) };
+    : {
+        errorCode: kafkaErrorCode(refusal.code),
+        errorMessage: truncateErrorMessage(refusal.message),
+      };
 
-export const fetchError = (refusal: Refusal): PartitionError =>
-  partitionError({ ...refusal, code: retriableCodeOfError('shareFetch', refusal) });
+export const shareFetchError = (refusal: Refusal): PartitionError =>
+  sharePartitionError({ ...refusal, code: retriableCodeOfError('shareFetch', refusal) });
 
 export const acknowledgementError = (refusal: Refusal | undefined): PartitionError =>
-  partitionError(refusal && { ...refusal, code: retriableCodeOfError('acknowledgement', refusal) });
+  sharePartitionError(
+    refusal && { ...refusal, code: retriableCodeOfError('acknowledgement', refusal) },
+  );
 
-export interface PartitionAnswer<Data> {
+export interface SharePartitionResult<Data> {
   readonly at: PartitionAddress;
   readonly isRefused: boolean;
   readonly data: Data;
@@ -54,10 +59,10 @@ const NO_HINT: LeaderIdAndEpoch = { leaderId: -1, leaderEpoch: -1 };
  * Groups the partition results of a response by topic. For a failed partition, it adds the current
  * leader (KIP-951), unless that is this broker or one that the client cannot reach.
  */
-export function byTopic<Data>(
+export function groupShareResultsByTopic<Data>(
   { endpoints, brokerId }: ShareApiDeps,
   { caller, client }: KafkaCall,
-  answers: Iterable<PartitionAnswer<Data>>,
+  answers: Iterable<SharePartitionResult<Data>>,
 ): ByTopic<Data> {
   const topics = new Map<string, Placed<Data>[]>();
   const leaders = new Map<number, NodeEndpoint>();

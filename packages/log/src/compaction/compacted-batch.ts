@@ -38,7 +38,7 @@ import { RecordCursor } from '@relevo/record/records';
 import type { OffsetMap } from './offset-map.ts';
 
 /** Compaction yields after this many records, so that a large batch does not block the event loop. */
-export const RECORDS_PER_STEP = 250;
+export const COMPACTION_RECORDS_PER_STEP = 250;
 /** A delete horizon is misdated if it is this much later than one that is set now. */
 const MISDATED_MS = 24 * 3_600_000;
 
@@ -46,7 +46,7 @@ const MISDATED_MS = 24 * 3_600_000;
 export type YieldingWork<Result> = Generator<undefined, Result, void>;
 
 /** A record batch with its parsed header and, if it is compressed, its decompressed records. */
-export interface OpenedBatch {
+export interface DecompressedBatch {
   readonly bytes: Uint8Array;
   readonly header: BatchHeader;
   readonly decompressed: Uint8Array | undefined;
@@ -73,7 +73,7 @@ export interface CompactionRules {
   readonly onTombstoneExpired: (offset: number) => void;
 }
 
-const cursorOf = ({ bytes, header, decompressed }: OpenedBatch): RecordCursor =>
+const cursorOf = ({ bytes, header, decompressed }: DecompressedBatch): RecordCursor =>
   new RecordCursor(bytes, 0, header, decompressed);
 
 /**
@@ -81,13 +81,13 @@ const cursorOf = ({ bytes, header, decompressed }: OpenedBatch): RecordCursor =>
  * `from`. If the map gets full, returns the offset of the first record whose key did not fit.
  */
 export function* recordLatestOffsets(
-  batch: OpenedBatch,
+  batch: DecompressedBatch,
   from: number,
   map: OffsetMap,
 ): YieldingWork<Offset | undefined> {
   const cursor = cursorOf(batch);
   for (let count = 1; cursor.next(); count++) {
-    if (count % RECORDS_PER_STEP === 0) yield;
+    if (count % COMPACTION_RECORDS_PER_STEP === 0) yield;
     const { offset, keyAt, keyLength } = cursor;
     if (keyLength < 0 || offset < from) continue;
     if (!map.put(cursor.bytes, keyAt, keyAt + keyLength, offset)) return offset as Offset;
@@ -95,7 +95,7 @@ export function* recordLatestOffsets(
   return undefined;
 }
 
-export interface SomeRecords {
+export interface PartlySurvivingRecords {
   readonly kind: 'some';
   /** Space for a batch header, followed by the remaining records, uncompressed. */
   readonly batch: Uint8Array;
@@ -109,7 +109,7 @@ export interface SomeRecords {
 }
 
 /** Which of a batch's records survive compaction: all, none or some. */
-export type SurvivingRecords = { readonly kind: 'all' | 'none' } | SomeRecords;
+export type SurvivingRecords = { readonly kind: 'all' | 'none' } | PartlySurvivingRecords;
 
 /**
  * Two alternating buffers for the records that compaction keeps of a batch, so that one batch can
@@ -128,7 +128,7 @@ export class ScratchBuffers {
 }
 
 export function* compactRecords(
-  batch: OpenedBatch,
+  batch: DecompressedBatch,
   rules: CompactionRules,
   scratch: ScratchBuffers,
 ): YieldingWork<SurvivingRecords> {
@@ -144,7 +144,7 @@ export function* compactRecords(
   let maxTimestamp = NO_TIMESTAMP;
   let hasTombstone = false;
   for (let read = 1; cursor.next(); read++) {
-    if (read % RECORDS_PER_STEP === 0) yield;
+    if (read % COMPACTION_RECORDS_PER_STEP === 0) yield;
     const outcome = outcomeOf(cursor, rules, isOver);
     if (outcome === 'expired') rules.onTombstoneExpired(cursor.offset);
     if (outcome === 'gone' || outcome === 'expired') continue;
@@ -179,7 +179,7 @@ export function* compactRecords(
  * marker to see where the aborted records end.
  */
 export function* compactMarker(
-  batch: OpenedBatch,
+  batch: DecompressedBatch,
   rules: CompactionRules,
   isListed: boolean,
 ): YieldingWork<SurvivingRecords> {
@@ -251,7 +251,7 @@ function copyRuns(from: Uint8Array, runs: readonly number[], to: Uint8Array): vo
  * ranges of the records to include: start, end, start, end, … The result has room for a header.
  */
 export function* withBaseTimestamp(
-  batch: OpenedBatch,
+  batch: DecompressedBatch,
   runs: readonly number[],
   baseTimestamp: number,
 ): YieldingWork<Uint8Array> {
@@ -262,7 +262,7 @@ export function* withBaseTimestamp(
   writer.reserve(BATCH_OVERHEAD);
   let run = 0;
   for (let read = 1; cursor.next(); read++) {
-    if (read % RECORDS_PER_STEP === 0) yield;
+    if (read % COMPACTION_RECORDS_PER_STEP === 0) yield;
     const { start, end, offsetDeltaAt, timestamp } = cursor;
     while (start >= (runs[run + 1] ?? Infinity)) run += 2;
     if (start < (runs[run] ?? Infinity)) continue;
@@ -277,9 +277,9 @@ export function* withBaseTimestamp(
  * Rebuilds `batch` with only the records that survive compaction (`left`). For a compressed batch,
  * also pass those records in compressed form.
  */
-export function withRecords(
+export function batchWithSurvivingRecords(
   batch: Uint8Array,
-  left: SomeRecords,
+  left: PartlySurvivingRecords,
   crc32c: Crc32c,
   compressed?: Uint8Array,
 ): Uint8Array {
@@ -299,7 +299,7 @@ export function withRecords(
 /**
  * Reduces a batch to its header, for a batch that must stay although all its records are removed.
  */
-export function withoutRecords(
+export function batchWithHeaderOnly(
   batch: Uint8Array,
   { attributes, maxTimestamp }: BatchHeader,
   crc32c: Crc32c,

@@ -8,20 +8,20 @@
  * expires like a tombstone.
  */
 import type { ProducerId } from '@relevo/base/ids';
-import { BatchFilter, NONE_ABORTED } from '@relevo/record/batch-filter';
+import { ReadBatchFilter, NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import type { AbortedIndex } from '../producers/aborted-index.ts';
+import type { AbortedTransactionIndex } from '../producers/aborted-index.ts';
 
 export class CompactedTransactions {
-  readonly #index: AbortedIndex;
+  readonly #index: AbortedTransactionIndex;
   /**
    * The producers for which compaction has kept a transactional batch, and has not yet reached the
    * commit or abort marker. Their next marker must be kept too.
    */
   readonly #withBatches: Set<ProducerId> = new Set();
-  #filter: BatchFilter = new BatchFilter(NONE_ABORTED);
+  #filter: ReadBatchFilter = new ReadBatchFilter(NO_ABORTED_TRANSACTIONS);
 
-  constructor(index: AbortedIndex) {
+  constructor(index: AbortedTransactionIndex) {
     this.#index = index;
   }
 
@@ -32,7 +32,7 @@ export class CompactedTransactions {
   prepare(piece: readonly { readonly header: BatchHeader }[]): void {
     const from = piece[0]?.header.baseOffset ?? 0;
     const to = piece.at(-1)?.header.nextOffset ?? 0;
-    this.#filter = new BatchFilter(this.#index.between(from, to));
+    this.#filter = new ReadBatchFilter(this.#index.between(from, to));
   }
 
   /** Whether the index of aborted transactions lists the transaction of this batch or marker. */

@@ -11,52 +11,52 @@ import { BatchError } from '@relevo/record/batch-error';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import type { Durability } from '../segment/durability.ts';
+import type { LogDurability } from '../segment/durability.ts';
 import {
-  RECORDS_PER_STEP,
+  COMPACTION_RECORDS_PER_STEP,
   ScratchBuffers,
   compactMarker,
   compactRecords,
   recordLatestOffsets,
-  withRecords,
-  withoutRecords,
+  batchWithSurvivingRecords,
+  batchWithHeaderOnly,
 } from './compacted-batch.ts';
 import type {
   CompactionRules,
   SurvivingRecords,
-  OpenedBatch,
-  SomeRecords,
+  DecompressedBatch,
+  PartlySurvivingRecords,
   YieldingWork,
 } from './compacted-batch.ts';
 import { CompactedFile } from '../segment/compacted-file.ts';
 import { CompactedTransactions } from './compacted-transactions.ts';
-import { groupSegments } from './compaction-plan.ts';
+import { groupSegmentsForCompaction } from './compaction-plan.ts';
 import type { DirtyRange } from './compaction-plan.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
 import type { FreeSpace } from '../files/free-space.ts';
-import type { GapsFile } from './gaps-file.ts';
-import { LastBatches } from './last-batches.ts';
+import type { CompactionGapsFile } from './gaps-file.ts';
+import { ProducerLastBatches } from './last-batches.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import { LogError } from '../files/log-error.ts';
 import type { LogHealth } from '../segment/log-health.ts';
 import { OffsetMap } from './offset-map.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
-import { ReadFault } from '../segment/read-plan.ts';
+import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { RecoveryPoint } from '../recovery/recovery-point.ts';
-import type { RecoveryStarts } from '../files/recovery-start.ts';
+import type { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import type { ScrubHost } from '../segment/log-scrub.ts';
 import { SegmentBatches } from './segment-batches.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchCheck } from '../segment/stored-batch.ts';
+import type { BatchValidationContext } from '../segment/stored-batch.ts';
 import type { SyncedSegment } from '../files/synced-segment.ts';
 
 /** What compaction needs of its log. */
 export interface CompactionHost extends ScrubHost {
   readonly health: LogHealth;
-  readonly durability: Durability;
-  readonly gapsFile: GapsFile;
+  readonly durability: LogDurability;
+  readonly gapsFile: CompactionGapsFile;
   readonly producers: ProducerState;
-  readonly starts: RecoveryStarts;
+  readonly starts: CrashRecoveryStartFiles;
   readonly recoveryPoint: RecoveryPoint;
   readonly syncedSegment: SyncedSegment;
   readonly deps: ScrubHost['deps'] & { readonly space?: FreeSpace };
@@ -92,7 +92,7 @@ export interface CompactionStepIo {
   readonly bytesWritten: number;
 }
 
-export type PassEnd =
+export type CompactionPassOutcome =
   /**
    * Compaction is complete up to offset `upTo`. That is lower than planned if the in-memory map
    * from keys to their latest offsets ran out of space.
@@ -132,9 +132,9 @@ export class CompactionPass {
   readonly #dirt: DirtyRange;
   readonly #tools: CompactionTools;
   readonly #results: PassResults;
-  readonly #check: BatchCheck;
+  readonly #check: BatchValidationContext;
   readonly #map: OffsetMap;
-  readonly #lastBatches: LastBatches;
+  readonly #lastBatches: ProducerLastBatches;
   readonly #transactions: CompactedTransactions;
   readonly #scratch: ScratchBuffers = new ScratchBuffers();
   #generation: number;
@@ -155,7 +155,7 @@ export class CompactionPass {
     const keysMax = dirt.upTo - dirt.from;
     const bytes = Math.min(tools.mapBytes, OffsetMap.bytesFor(keysMax));
     this.#map = new OffsetMap(bytes, tools.secret);
-    this.#lastBatches = new LastBatches(host.producers, dirt.upTo);
+    this.#lastBatches = new ProducerLastBatches(host.producers, dirt.upTo);
     this.#transactions = new CompactedTransactions(host.producers.transactions.aborted);
     this.#generation = host.generation();
   }
@@ -165,7 +165,7 @@ export class CompactionPass {
     return this.#map.size / this.#map.capacity;
   }
 
-  async *run(): Pieces<PassEnd> {
+  async *run(): Pieces<CompactionPassOutcome> {
     try {
       return yield* this.#run();
     } catch (error) {
@@ -173,12 +173,12 @@ export class CompactionPass {
     }
   }
 
-  #endAfter(error: unknown): PassEnd {
+  #endAfter(error: unknown): CompactionPassOutcome {
     // If the log has changed during compaction, the error is not reported: a segment that was
     // truncated meanwhile would look damaged.
     if (error instanceof CompactionInterrupted || !this.#isCurrent())
       return { kind: 'interrupted' };
-    if (error instanceof ReadFault) {
+    if (error instanceof SegmentReadFault) {
       const damage = this.#host.damaged(
         'the log is damaged',
         error,
@@ -193,7 +193,7 @@ export class CompactionPass {
     return { kind: 'failed', why: messageOf(error) };
   }
 
-  async *#run(): Pieces<PassEnd> {
+  async *#run(): Pieces<CompactionPassOutcome> {
     const { gapsFile, segments } = this.#host;
     const { from, upTo: end } = this.#dirt;
     const all = segments.all.filter(({ nextOffset }) => nextOffset <= end);
@@ -222,7 +222,7 @@ export class CompactionPass {
     };
     let bytes = 0;
     let left = 0;
-    for (const group of groupSegments(
+    for (const group of groupSegmentsForCompaction(
       all.filter(({ baseOffset }) => baseOffset < upTo),
       segmentBytes,
     )) {
@@ -285,7 +285,7 @@ export class CompactionPass {
               if (next.value !== undefined) return end > from ? end : next.value;
             }
             end = header.nextOffset;
-            if (records < RECORDS_PER_STEP) continue;
+            if (records < COMPACTION_RECORDS_PER_STEP) continue;
             records = 0;
             yield NOTHING;
           }
@@ -383,12 +383,12 @@ export class CompactionPass {
           } else {
             const rest = header.isControl
               ? Uint8Array.from(bytes)
-              : withoutRecords(bytes, header, crc32c);
+              : batchWithHeaderOnly(bytes, header, crc32c);
             if (this.#lastBatches.has(header)) keep({ header, bytes: rest });
             else dropped = { header, bytes: rest };
           }
           records += header.recordCount;
-          if (records < RECORDS_PER_STEP) continue;
+          if (records < COMPACTION_RECORDS_PER_STEP) continue;
           records = 0;
           yield NOTHING;
         }
@@ -405,7 +405,7 @@ export class CompactionPass {
     }
   }
 
-  *#compact(batch: OpenedBatch, rules: CompactionRules): YieldingWork<SurvivingRecords> {
+  *#compact(batch: DecompressedBatch, rules: CompactionRules): YieldingWork<SurvivingRecords> {
     const { header } = batch;
     const isAborted = this.#transactions.isAborted(header);
     if (!header.isControl) {
@@ -421,13 +421,15 @@ export class CompactionPass {
   #rebuildBatch(
     bytes: Uint8Array,
     { compression }: BatchHeader,
-    left: SomeRecords,
+    left: PartlySurvivingRecords,
   ): Uint8Array | Promise<Uint8Array> {
     const { crc32c } = this.#host.deps;
-    if (compression === 'none') return withRecords(bytes, left, crc32c);
+    if (compression === 'none') return batchWithSurvivingRecords(bytes, left, crc32c);
     const records = left.batch.subarray(BATCH_OVERHEAD);
     const compressing = this.#tools.codecs.compress(compression, records);
-    return compressing.then((compressed) => withRecords(bytes, left, crc32c, compressed));
+    return compressing.then((compressed) =>
+      batchWithSurvivingRecords(bytes, left, crc32c, compressed),
+    );
   }
 
   #read(segment: Segment, isOpened: (header: BatchHeader) => boolean): SegmentBatches {

@@ -95,7 +95,7 @@ function isTooYoung(segment: Segment, { minCompactionLagMs }: LogConfig, nowMs: 
 }
 
 /** Groups neighbouring segments that are small enough to be compacted into one. */
-export function groupSegments(
+export function groupSegmentsForCompaction(
   segments: readonly Segment[],
   segmentBytes: number,
 ): readonly (readonly Segment[])[] {

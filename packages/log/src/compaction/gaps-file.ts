@@ -4,16 +4,16 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { replaceFileDurably, replaceFileNow } from '../files/checkpoint-file.ts';
-import { COMPACTION_FILE } from '../files/file-names.ts';
-import { encodeGaps, higherLimits } from '../files/gaps.ts';
-import type { GapLimits, CompactionGaps } from '../files/gaps.ts';
-import { GroupCommit } from '../files/group-commit.ts';
+import { replaceFileDurably, replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
+import { COMPACTION_CHECKPOINT_FILE } from '../files/file-names.ts';
+import { encodeCompactionGaps, maxCompactionGapLimits } from '../files/gaps.ts';
+import type { CompactionGapLimits, CompactionGaps } from '../files/gaps.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
 import type { LogFiles } from '../segment/log-files.ts';
 import type { LogHealth } from '../segment/log-health.ts';
 
-export interface GapsFileHost {
+export interface CompactionGapsFileHost {
   readonly disk: Disk;
   readonly directory: string;
   readonly gaps: CompactionGaps;
@@ -21,16 +21,16 @@ export interface GapsFileHost {
   readonly health: LogHealth;
 }
 
-export class GapsFile {
+export class CompactionGapsFile {
   readonly gaps: CompactionGaps;
-  readonly #host: GapsFileHost;
-  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
-  #wanted: GapLimits;
+  readonly #host: CompactionGapsFileHost;
+  readonly #commit: FsyncGroupCommit = new FsyncGroupCommit(() => this.#write());
+  #wanted: CompactionGapLimits;
 
-  constructor(host: GapsFileHost) {
+  constructor(host: CompactionGapsFileHost) {
     this.gaps = host.gaps;
     this.#host = host;
-    this.#wanted = higherLimits(host.gaps, {});
+    this.#wanted = maxCompactionGapLimits(host.gaps, {});
   }
 
   /** The offset up to which the log may have been compacted, by this replica or by a leader that it copied. */
@@ -47,7 +47,7 @@ export class GapsFile {
     // after a failed write, a retry would wrongly conclude that the file is up to date.
     this.gaps.statedBelow = this.maybeCompactedTo;
     this.gaps.limitTo(offset);
-    this.#wanted = higherLimits(this.gaps, {});
+    this.#wanted = maxCompactionGapLimits(this.gaps, {});
     await this.#commit.request();
     this.gaps.statedBelow = 0;
   }
@@ -68,14 +68,18 @@ export class GapsFile {
     if (end >= this.gaps.compactedTo) return;
     const { disk, directory } = this.#host;
     this.gaps.compactedTo = 0 as Offset;
-    replaceFileNow(disk, `${directory}/${COMPACTION_FILE}`, encodeGaps(this.#wanted, 0 as Offset));
+    replaceFileDurablyBlocking(
+      disk,
+      `${directory}/${COMPACTION_CHECKPOINT_FILE}`,
+      encodeCompactionGaps(this.#wanted, 0 as Offset),
+    );
   }
 
   /**
    * Raises the offsets below which the log may lack batches, markers and tombstones. The change is
    * durable when this resolves. Rejects like `PartitionLog.prepareForAppends`.
    */
-  async raiseLimits(limits: Partial<GapLimits>): Promise<void> {
+  async raiseLimits(limits: Partial<CompactionGapLimits>): Promise<void> {
     if (this.gaps.covers(limits)) return;
     const { files, health } = this.#host;
     health.assertOnline();
@@ -84,18 +88,18 @@ export class GapsFile {
     // A truncation can cancel the asynchronous creation of the log's directory. The checkpoint file
     // needs that directory, so create it synchronously if it is still missing.
     files.createNow();
-    this.#wanted = higherLimits(this.#wanted, limits);
+    this.#wanted = maxCompactionGapLimits(this.#wanted, limits);
     await this.#commit.request();
   }
 
   async #write(): Promise<void> {
     const { disk, directory, health } = this.#host;
-    const path = `${directory}/${COMPACTION_FILE}`;
+    const path = `${directory}/${COMPACTION_CHECKPOINT_FILE}`;
     const limits = this.#wanted;
     const { compactedTo } = this.gaps;
     const isCurrent = (): boolean => this.gaps.compactedTo === compactedTo;
     try {
-      await replaceFileDurably(disk, path, encodeGaps(limits, compactedTo), isCurrent);
+      await replaceFileDurably(disk, path, encodeCompactionGaps(limits, compactedTo), isCurrent);
     } catch (error) {
       if (isDiskError(error, 'FULL')) throw diskFullError(path, error);
       throw health.fail('could not write compaction-checkpoint', error);

@@ -10,7 +10,7 @@
  */
 import { assert } from '@relevo/base/assert';
 
-export const SECRET_BYTES = 16;
+export const KEY_DIGEST_SECRET_BYTES = 16;
 
 /** A digest as four 32-bit numbers. */
 type Digest = Int32Array;
@@ -22,7 +22,9 @@ export class KeyDigest {
 
   /** `secret`: 16 random bytes. */
   constructor(secret: Uint8Array) {
-    assert(secret.length === SECRET_BYTES, 'the secret has 16 bytes', { length: secret.length });
+    assert(secret.length === KEY_DIGEST_SECRET_BYTES, 'the secret has 16 bytes', {
+      length: secret.length,
+    });
     this.#secret = Int32Array.from([0, 4, 8, 12], (at) => wordAt(secret, at));
   }
 

@@ -7,12 +7,12 @@ import type { Offset, ProducerId } from '@relevo/base/ids';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { hasSequence } from '../producers/producer-entry.ts';
-import { REMEMBERED_BATCHES } from '../producers/producer-state.ts';
+import { BATCHES_KEPT_PER_PRODUCER } from '../producers/producer-state.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
 
 type Batch = Pick<BatchHeader, 'producerId' | 'isControl' | 'lastOffset' | 'baseSequence'>;
 
-export class LastBatches {
+export class ProducerLastBatches {
   readonly #producers: ProducerState;
   readonly #end: Offset;
   /** For each producer, the last offsets of the five newest batches that compaction has read so far. */
@@ -36,7 +36,7 @@ export class LastBatches {
     if (!hasSequence(batch)) return;
     const offsets = this.#noted.get(producerId);
     if (offsets === undefined) this.#noted.set(producerId, [lastOffset]);
-    else if (offsets.push(lastOffset) > REMEMBERED_BATCHES) offsets.shift();
+    else if (offsets.push(lastOffset) > BATCHES_KEPT_PER_PRODUCER) offsets.shift();
   }
 
   /**
@@ -59,6 +59,6 @@ export class LastBatches {
     const isSilent = (batches.at(-1)?.lastOffset ?? markerOffset) < this.#end;
     if (isSilent) return lastOffset >= (batches[0]?.lastOffset ?? Infinity);
     const noted = this.#noted.get(producerId) ?? [];
-    return noted.length < REMEMBERED_BATCHES || lastOffset >= (noted[0] ?? 0);
+    return noted.length < BATCHES_KEPT_PER_PRODUCER || lastOffset >= (noted[0] ?? 0);
   }
 }

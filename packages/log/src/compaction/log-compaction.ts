@@ -23,7 +23,7 @@ import type { CompactedFile } from '../segment/compacted-file.ts';
 import { CompactionPass } from './compaction-pass.ts';
 import type { CompactionHost, CompactionTools } from './compaction-pass.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
-import { NEVER_YIELD, runInSlices } from '../files/steps.ts';
+import { NEVER_YIELD, runStepsInTimeSlices } from '../files/steps.ts';
 import type { Segment } from '../segment/segment.ts';
 import { hasSpareDescriptors } from '../files/descriptor-reserve.ts';
 
@@ -209,7 +209,7 @@ export class LogCompaction {
       this.#host.health.state === 'online' &&
       this.#host.generation() === generation &&
       old.every((segment) => !segment.isRemoved);
-    await runInSlices(first.prepareIndexes(), NEVER_YIELD);
+    await runStepsInTimeSlices(first.prepareIndexes(), NEVER_YIELD);
     if (!isCurrent()) return undefined;
     first.dropIndexFiles();
     starts.forget(first.baseOffset, end);

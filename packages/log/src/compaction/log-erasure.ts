@@ -15,9 +15,9 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { CompactedFile } from '../segment/compacted-file.ts';
-import { ReadFault } from '../segment/read-plan.ts';
+import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
-import { withoutRecords } from './compacted-batch.ts';
+import { batchWithHeaderOnly } from './compacted-batch.ts';
 import type { CompactionHost } from './compaction-pass.ts';
 import type { LogCompaction } from './log-compaction.ts';
 import { SegmentBatches } from './segment-batches.ts';
@@ -91,7 +91,7 @@ export class LogErasure {
       const { first } = host.segments;
       if (first.baseOffset === segment.baseOffset) this.#erased = { segment: first, below };
     } catch (error) {
-      if (!(error instanceof ReadFault)) throw error;
+      if (!(error instanceof SegmentReadFault)) throw error;
       // Report damage only if the log is unchanged: a concurrent truncation also fails the read.
       if (isCurrent()) throw host.damaged('the log is damaged', error, segment);
     } finally {
@@ -116,7 +116,7 @@ export class LogErasure {
         for (const { bytes, header } of piece) {
           if (header.nextOffset > below && !isChanged) return false;
           const stays = header.nextOffset > below || header.isControl || header.recordCount === 0;
-          file.add(stays ? bytes : withoutRecords(bytes, header, crc32c));
+          file.add(stays ? bytes : batchWithHeaderOnly(bytes, header, crc32c));
           isChanged ||= !stays;
         }
         await file.syncSome();

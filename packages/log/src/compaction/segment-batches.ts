@@ -6,17 +6,17 @@ import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
-import { BATCH_OVERHEAD, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import { BATCH_OVERHEAD, readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX, DecompressionReservation } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { recordsSection } from '@relevo/record/records';
-import type { OpenedBatch } from './compacted-batch.ts';
+import type { DecompressedBatch } from './compacted-batch.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
-import { ReadFault } from '../segment/read-plan.ts';
+import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
 import { validateStoredBatch } from '../segment/stored-batch.ts';
-import type { BatchCheck } from '../segment/stored-batch.ts';
+import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
 const PIECE_BYTES = 2 ** 19;
 
@@ -25,7 +25,7 @@ export interface StoredBatchView {
   readonly header: BatchHeader;
 }
 
-export interface SegmentBatchesOptions extends BatchCheck {
+export interface SegmentBatchesOptions extends BatchValidationContext {
   readonly disk: Disk;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   /** Tells which batches the caller will `open`, so that they can be decompressed ahead. */
@@ -35,7 +35,7 @@ export interface SegmentBatchesOptions extends BatchCheck {
 interface Opening {
   /** The index of this batch in the latest result of `SegmentBatches.next`. */
   readonly at: number;
-  readonly batch: Promise<OpenedBatch>;
+  readonly batch: Promise<DecompressedBatch>;
   readonly hold: DecompressionReservation;
 }
 
@@ -103,7 +103,7 @@ export class SegmentBatches {
    * Decompresses one of the batches that `next()` has returned; `at` is its index. The result is
    * valid until the next call. Also starts decompressing the following batch in the background.
    */
-  open(at: number): OpenedBatch | Promise<OpenedBatch> {
+  open(at: number): DecompressedBatch | Promise<DecompressedBatch> {
     const batch = defined(this.#piece[at], 'a batch of the piece');
     const ahead = this.#ahead?.at === at ? this.#ahead : undefined;
     if (ahead !== undefined) this.#ahead = undefined;
@@ -148,7 +148,7 @@ export class SegmentBatches {
       if (this.#position < this.#end) this.#reading = this.#read();
       return found;
     }
-    this.#atLeast = length < BATCH_OVERHEAD ? Infinity : sizeInBytesAt(bytes);
+    this.#atLeast = length < BATCH_OVERHEAD ? Infinity : batchSizeAt(bytes);
     if (this.#atLeast > this.#end - this.#position) this.#fault('unexpected end of the segment');
     return this.#next();
   }
@@ -196,6 +196,6 @@ export class SegmentBatches {
 
   #fault(what: string): never {
     const { baseOffset } = this.#segment;
-    throw new ReadFault(`segment ${baseOffset} at byte ${this.#position}: ${what}`, false);
+    throw new SegmentReadFault(`segment ${baseOffset} at byte ${this.#position}: ${what}`, false);
   }
 }

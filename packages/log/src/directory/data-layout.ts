@@ -17,9 +17,9 @@ import type { Disk, Logger } from '@relevo/base/ports';
 import { QUORUM_DIRECTORY, parsePartitionName } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { NEW_LAYOUT, writeMetaProperties } from './meta-properties.ts';
-import type { FoundProperties } from './meta-properties.ts';
+import type { StoredMetaProperties } from './meta-properties.ts';
 import { fitsDirectoryName, partitionDirectory } from '../files/partition-directory.ts';
-import { readTopicId, replaceMetadataNow } from '../files/partition-metadata.ts';
+import { readTopicId, replacePartitionMetadataFile } from '../files/partition-metadata.ts';
 
 /** The directory of the metadata log in version 1 of the data directory's layout. */
 const OLD_QUORUM_DIRECTORY = '__cluster_metadata-0';
@@ -39,10 +39,10 @@ interface Move {
  * Renames directories in `root` from old to new names, durably. `root` must be locked and belong to
  * this broker. Throws a LogError (`foreign`) if both the old and the new name exist.
  */
-export function migrateLayout(
+export function migrateDataDirectoryLayout(
   disk: Disk,
   root: string,
-  found: FoundProperties,
+  found: StoredMetaProperties,
   logger: Logger,
 ): void {
   const moves = movesOf(disk, root);
@@ -54,7 +54,7 @@ export function migrateLayout(
     // The new directory name has only part of the topic name. Save the full name in
     // `partition.metadata` before the rename.
     if (topic !== undefined && topicId !== undefined) {
-      replaceMetadataNow(disk, `${root}/${from}`, { topicId, topic });
+      replacePartitionMetadataFile(disk, `${root}/${from}`, { topicId, topic });
     }
     disk.rename(`${root}/${from}`, `${root}/${to}`);
   }

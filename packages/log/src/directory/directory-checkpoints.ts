@@ -3,15 +3,15 @@ import type { LogCheckpoint } from '../segment/log-types.ts';
 import { LogError } from '../files/log-error.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
 import type { YieldPolicy } from '../files/steps.ts';
-import type { DirectoryParts } from './directory-parts.ts';
+import type { LogDirectorySharedState } from './directory-parts.ts';
 
 const LOGS_AT_A_TIME = 32;
 
 export class DirectoryCheckpoints {
-  readonly #parts: DirectoryParts;
+  readonly #parts: LogDirectorySharedState;
   #checkpointing: Promise<void> = Promise.resolve();
 
-  constructor(parts: DirectoryParts) {
+  constructor(parts: LogDirectorySharedState) {
     this.#parts = parts;
   }
 
@@ -47,7 +47,7 @@ export class DirectoryCheckpoints {
       }
       if (logs.get(name) === log) noted.push(offsets.note(name, log, highWatermark));
     };
-    await inBatches(given, note, pace);
+    await runWithLimitedConcurrency(given, note, pace);
     await this.writeFiles();
     for (const { written } of noted) written();
   }
@@ -64,7 +64,7 @@ export class DirectoryCheckpoints {
  * Calls `run` for all items, only a few at a time, because each call has open files and pending
  * syncs.
  */
-export async function inBatches<Item>(
+export async function runWithLimitedConcurrency<Item>(
   items: readonly Item[],
   run: (item: Item) => Promise<void>,
   pace?: YieldPolicy,

@@ -7,7 +7,7 @@ import type { Journal } from '../journal/journal.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 
 /** The state that `LogDirectory` shares with its helper classes. Its maps are keyed by partition name. */
-export interface DirectoryParts {
+export interface LogDirectorySharedState {
   readonly root: string;
   readonly disk: Disk;
   readonly names: DirectoryNames;

@@ -5,9 +5,9 @@
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, Logger } from '@relevo/base/ports';
-import { migrateLayout } from './data-layout.ts';
-import { readSummary } from './durable-logs.ts';
-import type { DirectorySummary } from './durable-logs.ts';
+import { migrateDataDirectoryLayout } from './data-layout.ts';
+import { readDataDirectorySummary } from './durable-logs.ts';
+import type { DataDirectorySummary } from './durable-logs.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
@@ -15,14 +15,14 @@ import {
   TEMPORARY_SUFFIX,
   parsePartitionName,
 } from '../files/file-names.ts';
-import { LogError, isUnreadable } from '../files/log-error.ts';
+import { LogError, isUnreadableDiskError } from '../files/log-error.ts';
 import { journalNumber } from '../journal/journal-reader.ts';
 import type { JournalReader } from '../journal/journal-reader.ts';
 import { readFailedLogs } from './failed-logs.ts';
-import type { FoundProperties } from './meta-properties.ts';
+import type { StoredMetaProperties } from './meta-properties.ts';
 import {
   NEW_LAYOUT,
-  checkOwner,
+  checkDataDirectoryOwner,
   readMetaProperties,
   writeMetaProperties,
 } from './meta-properties.ts';
@@ -53,21 +53,21 @@ export function createDirectoryDurably(root: string, disk: Disk): void {
 
 const parentOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')));
 
-export function takeOwnership(
+export function claimDataDirectory(
   options: DirectoryOwner,
   disk: Disk,
   logger: Logger,
-): FoundProperties {
+): StoredMetaProperties {
   const { root, brokerId, clusterId, newDirectoryId } = options;
   const found = readMetaProperties(disk, root);
   if (found !== undefined) {
-    checkOwner(root, found, { clusterId, nodeId: brokerId });
-    migrateLayout(disk, root, found, logger);
+    checkDataDirectoryOwner(root, found, { clusterId, nodeId: brokerId });
+    migrateDataDirectoryLayout(disk, root, found, logger);
     return found;
   }
   const isUsed =
     disk.exists(`${root}/${QUORUM_DIRECTORY}`) ||
-    listPartitions(readSummary(disk, root), () => true).length > 0;
+    listPartitions(readDataDirectorySummary(disk, root), () => true).length > 0;
   if (isUsed) {
     const message = `${root} contains data but no meta.properties: restore that file, or use another data directory`;
     throw new LogError('foreign', message);
@@ -109,8 +109,8 @@ export function removeInterruptedLeftovers(
 }
 
 /** Finds the logs that have a directory, and those that are only in the journal. */
-export function findPartitions(
-  summary: DirectorySummary,
+export function findPartitionLogsOnDisk(
+  summary: DataDirectorySummary,
   journal: JournalReader,
 ): PartitionDirectory[] {
   // Topic ids normally come from the file `durable-logs`, which is fast but may be outdated. If the
@@ -131,7 +131,7 @@ export function findPartitions(
  * file `durable-logs` where possible. `mustRead` forces reading it from the partition's directory.
  */
 function listPartitions(
-  { disk, root, listing, durableLogs, recoveryPoints }: DirectorySummary,
+  { disk, root, listing, durableLogs, recoveryPoints }: DataDirectorySummary,
   mustRead: (name: string) => boolean,
 ): PartitionDirectory[] {
   const found: PartitionDirectory[] = [];
@@ -160,7 +160,7 @@ function holdsSegments(disk: Disk, directory: string): boolean {
   try {
     return disk.list(directory).some(({ name }) => name.endsWith(LOG_SUFFIX));
   } catch (error) {
-    if (isUnreadable(error)) return true;
+    if (isUnreadableDiskError(error)) return true;
     throw error;
   }
 }

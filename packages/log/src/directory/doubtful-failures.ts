@@ -8,9 +8,9 @@
  * truncated, so it does not lead while another replica may have more.
  */
 import type { Disk, Logger } from '@relevo/base/ports';
-import { isUnreadable } from '../files/log-error.ts';
-import type { Steps } from '../files/steps.ts';
-import { refreshFiles } from '../recovery/refresh.ts';
+import { isUnreadableDiskError } from '../files/log-error.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
+import { rewriteLogFilesInPlace } from '../recovery/refresh.ts';
 import type { FailedLogs } from './failed-logs.ts';
 
 export interface DoubtfulDeps {
@@ -20,15 +20,15 @@ export interface DoubtfulDeps {
 }
 
 /** Lets a failed log be opened again. If its files cannot be copied, it stays failed. */
-export function* allowReopening(
+export function* allowFailedLogReopening(
   { disk, logger, failedLogs }: DoubtfulDeps,
   name: string,
   directory: string,
-): Steps<void> {
+): DiskIoSteps<void> {
   try {
-    if (disk.exists(directory)) yield* refreshFiles(disk, directory);
+    if (disk.exists(directory)) yield* rewriteLogFilesInPlace(disk, directory);
   } catch (error) {
-    if (!isUnreadable(error)) throw error;
+    if (!isUnreadableDiskError(error)) throw error;
     return logger.error('could not copy the files of a failed log', {
       log: name,
       why: error.message,

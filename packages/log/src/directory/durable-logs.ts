@@ -25,7 +25,7 @@ import { crc32c } from '@relevo/record/crc32c';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  parentOf,
+  parentDirectoryOf,
   readFileIfReadable,
   replaceFileDurably,
 } from '../files/checkpoint-file.ts';
@@ -34,20 +34,20 @@ import type { TopicPartition } from '../files/directory-names.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
-  METADATA_FILE,
+  PARTITION_METADATA_FILE,
   RECOVERY_POINTS_FILE,
   parsePartitionName,
 } from '../files/file-names.ts';
-import { GroupCommit } from '../files/group-commit.ts';
-import { OffsetCheckpoint, readOffsets } from './offset-checkpoint.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
+import { OffsetCheckpoint, readOffsetCheckpointFile } from './offset-checkpoint.ts';
 import {
-  deletedDirectory,
+  deletedLogDirectoryName,
   hashedDirectoryName,
   identifyPartition,
   partitionDirectory,
 } from '../files/partition-directory.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
-import { isUnreadable } from '../files/log-error.ts';
+import { isUnreadableDiskError } from '../files/log-error.ts';
 
 /** The file that lists the logs with durable records. It exists once any log has had records. */
 export const DURABLE_LOGS_FILE = 'durable-logs';
@@ -91,7 +91,7 @@ export class DurableLogs {
   readonly #disk: Disk;
   readonly #path: string;
   readonly #notes: Map<string, Note> = new Map();
-  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
+  readonly #commit: FsyncGroupCommit = new FsyncGroupCommit(() => this.#write());
   #changes = 0;
   #durableChanges = 0;
   #isWritten: boolean;
@@ -204,7 +204,7 @@ export class DurableLogs {
     const file = this.#changesFile ?? this.#disk.open(this.#path + CHANGES_SUFFIX, 'create');
     this.#changesFile = file;
     file.truncate(0);
-    await Promise.all([file.datasync(), this.#disk.syncDirectory(parentOf(this.#path))]);
+    await Promise.all([file.datasync(), this.#disk.syncDirectory(parentDirectoryOf(this.#path))]);
     this.#changesBytes = 0;
     this.#changesLines = 0;
     this.#mustReplace = false;
@@ -234,7 +234,7 @@ function lineOf(name: string, topicId: Uuid | undefined): string {
 }
 
 /** What is known about the logs from the data directory's top-level files, without reading partition directories. */
-export interface DirectorySummary {
+export interface DataDirectorySummary {
   readonly disk: Disk;
   readonly root: string;
   readonly listing: readonly DirectoryEntry[];
@@ -243,7 +243,7 @@ export interface DirectorySummary {
   readonly recoveryPoints: Pick<OffsetCheckpoint, 'get' | 'names'>;
 }
 
-export function readSummary(disk: Disk, root: string): DirectorySummary {
+export function readDataDirectorySummary(disk: Disk, root: string): DataDirectorySummary {
   const listing = disk.list(root);
   return {
     disk,
@@ -257,11 +257,11 @@ export function readSummary(disk: Disk, root: string): DirectorySummary {
 
 /** Returns the logs whose directories in `root` are missing or empty. Read-only. */
 export const lostLogs = (disk: Disk, root: string): LostLog[] =>
-  lostLogsOf(readSummary(disk, root), () => false);
+  lostLogsOf(readDataDirectorySummary(disk, root), () => false);
 
 /** Like `lostLogs`, but skips the logs that the caller has found already. */
 export function lostLogsOf(
-  { disk, root, listing, names, durableLogs, recoveryPoints }: DirectorySummary,
+  { disk, root, listing, names, durableLogs, recoveryPoints }: DataDirectorySummary,
   isFound: (name: string, topicId: Uuid | undefined) => boolean,
 ): LostLog[] {
   const directories = new Set(listing.filter(({ directory }) => directory).map(({ name }) => name));
@@ -281,16 +281,20 @@ export function lostLogsOf(
 
 const isDeletedOf = (deleted: string, { topic, partition }: TopicPartition): boolean =>
   [partitionDirectory(topic, partition), hashedDirectoryName(topic, partition)].some((directory) =>
-    deleted.startsWith(deletedDirectory(directory, undefined).slice(0, -DELETED_SUFFIX.length)),
+    deleted.startsWith(
+      deletedLogDirectoryName(directory, undefined).slice(0, -DELETED_SUFFIX.length),
+    ),
   );
 
 /** Whether the directory has neither segments nor a metadata file. False if it cannot be listed. */
 function isEmpty(disk: Disk, directory: string): boolean {
   try {
     const entries = disk.list(directory);
-    return !entries.some(({ name }) => name === METADATA_FILE || name.endsWith(LOG_SUFFIX));
+    return !entries.some(
+      ({ name }) => name === PARTITION_METADATA_FILE || name.endsWith(LOG_SUFFIX),
+    );
   } catch (error) {
-    if (isUnreadable(error)) return false;
+    if (isUnreadableDiskError(error)) return false;
     throw error;
   }
 }
@@ -354,7 +358,8 @@ const crcOf = (text: string): string => crc32c(utf8Encode(text)).toString(16).pa
 const NOTHING = new Uint8Array(0);
 
 const readRecoveryPoints = (disk: Disk, root: string): Map<string, Offset> =>
-  readOffsets(disk, `${root}/${RECOVERY_POINTS_FILE}`).offsets ?? new Map<string, Offset>();
+  readOffsetCheckpointFile(disk, `${root}/${RECOVERY_POINTS_FILE}`).offsets ??
+  new Map<string, Offset>();
 
 /**
  * Decodes `durable-logs` into topic ids by partition name. Undefined if the file is missing or

@@ -36,12 +36,12 @@ import {
   encodeCheckpoint,
   readFileIfReadable,
   replaceFileDurably,
-  replaceFileNow,
+  replaceFileDurablyBlocking,
 } from '../files/checkpoint-file.ts';
 import { TEMPORARY_SUFFIX, parsePartitionName } from '../files/file-names.ts';
-import { GroupCommit } from '../files/group-commit.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { LogError } from '../files/log-error.ts';
-import type { Step } from '../files/steps.ts';
+import type { DiskIoStep } from '../files/steps.ts';
 
 export const FAILED_LOGS_FILE = 'failed-logs';
 
@@ -65,7 +65,7 @@ export function writeFailedLogs(
   root: string,
   logs: ReadonlyMap<string, FailedLog>,
 ): void {
-  replaceFileNow(disk, `${root}/${FAILED_LOGS_FILE}`, encodeFailedLogs(logs));
+  replaceFileDurablyBlocking(disk, `${root}/${FAILED_LOGS_FILE}`, encodeFailedLogs(logs));
   if (removeDraft(disk, root)) disk.syncDirectoryNow(root);
 }
 
@@ -123,7 +123,7 @@ export class FailedLogs {
   readonly #root: string;
   readonly #logger: Logger;
   readonly #logs: Map<string, FailedLog>;
-  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
+  readonly #commit: FsyncGroupCommit = new FsyncGroupCommit(() => this.#write());
   #changes = 0;
   #durableChanges = 0;
 
@@ -286,8 +286,8 @@ export class FailedLogs {
     this.#durableChanges = this.#changes;
   }
 
-  /** Wraps the write of `failed-logs` in a `Step`, which log recovery can run synchronously or asynchronously. */
-  writeStep(): Step {
+  /** Wraps the write of `failed-logs` in a `DiskIoStep`, which log recovery can run synchronously or asynchronously. */
+  writeStep(): DiskIoStep {
     return { isShort: false, now: () => this.writeNow(), later: () => this.write() };
   }
 
@@ -307,7 +307,7 @@ export class FailedLogs {
   }
 }
 
-export const notTrusted = (root: string, name: string): LogError =>
+export const untrustedLogError = (root: string, name: string): LogError =>
   new LogError(
     'corrupt',
     `the log of ${name} in ${root} is not trusted: a write or sync failed, so data that can be read may ` +

@@ -17,7 +17,7 @@ import {
   decodeCheckpoint,
   encodeCheckpoint,
   readFileIfReadable,
-  replaceFileNow,
+  replaceFileDurablyBlocking,
 } from '../files/checkpoint-file.ts';
 
 const FILES = ['incarnations', 'incarnations.copy'] as const;
@@ -25,14 +25,18 @@ const FILES = ['incarnations', 'incarnations.copy'] as const;
 const NAMED_MAX = 200;
 
 /** Durably adds this broker start-up to the data directory's history, and returns that history, oldest first. */
-export function beginIncarnation(disk: Disk, root: string, id: Uuid): readonly Incarnation[] {
+export function recordBrokerIncarnation(
+  disk: Disk,
+  root: string,
+  id: Uuid,
+): readonly Incarnation[] {
   const [first = [], second = []] = FILES.map((name) => readIncarnations(disk, `${root}/${name}`));
   const before = lastNumber(second) > lastNumber(first) ? second : first;
   const named = [...before, makeIncarnation(lastNumber(before) + 1, id)].slice(-NAMED_MAX);
   const errors: DiskError[] = [];
   for (const name of FILES) {
     try {
-      replaceFileNow(disk, `${root}/${name}`, encodeCheckpoint(named));
+      replaceFileDurablyBlocking(disk, `${root}/${name}`, encodeCheckpoint(named));
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       errors.push(error);

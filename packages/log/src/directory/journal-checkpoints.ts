@@ -3,12 +3,12 @@
  * write-ahead journal can be deleted.
  */
 import { DiskError } from '@relevo/base/ports';
-import { runNow } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
+import { runStepsBlocking } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
-import type { FoundLog } from '../journal/journal-reader.ts';
-import { inBatches } from './directory-checkpoints.ts';
-import type { DirectoryParts } from './directory-parts.ts';
+import type { LogFoundInJournal } from '../journal/journal-reader.ts';
+import { runWithLimitedConcurrency } from './directory-checkpoints.ts';
+import type { LogDirectorySharedState } from './directory-parts.ts';
 
 /**
  * New logs are at first stored only in the broker's shared journal. On average, at most this many
@@ -45,21 +45,21 @@ const UNOPENED_WAIT = 300;
 const FLUSHES_AT_A_TIME = 2;
 
 export class JournalCheckpoints {
-  readonly #parts: DirectoryParts;
+  readonly #parts: LogDirectorySharedState;
   /**
    * The new logs that have no files of their own yet, oldest first. Maps each log's name to the
    * earliest time at which its files may be created, in seconds since start-up.
    */
   readonly #journalBacked: Map<string, number> = new Map();
   /** Logs that were found in the journal at start-up, and whose replay has failed. */
-  readonly #unreplayable: WeakSet<FoundLog> = new WeakSet();
+  readonly #unreplayable: WeakSet<LogFoundInJournal> = new WeakSet();
   #steps = 0;
   #idleWait: number = IDLE_WAIT;
   #allowance: number = AT_ONCE;
   #isFlushing = false;
   #isClosed = false;
 
-  constructor(parts: DirectoryParts) {
+  constructor(parts: LogDirectorySharedState) {
     this.#parts = parts;
   }
 
@@ -71,7 +71,7 @@ export class JournalCheckpoints {
    * Replays a log's entries from the journal (the shared write-ahead file). If the journal may have
    * lost some entries of this log, that is first recorded durably in the file `failed-logs`.
    */
-  *replay(name: string): Steps<void> {
+  *replay(name: string): DiskIoSteps<void> {
     const { journal, failedLogs } = this.#parts;
     const mayLack = journal.found.get(name)?.mayLack === true;
     if (mayLack && failedLogs.isChanged) yield failedLogs.writeStep();
@@ -83,15 +83,15 @@ export class JournalCheckpoints {
    * Handles up to `max` logs for which `isDue` is true. Logs whose replay has failed before come
    * last.
    */
-  replayUnopened(max: number, isDue: (log: FoundLog) => boolean): void {
+  replayUnopened(max: number, isDue: (log: LogFoundInJournal) => boolean): void {
     const { journal, opening, names } = this.#parts;
     let replayed = 0;
-    const rank = (log: FoundLog): number => (this.#unreplayable.has(log) ? 1 : 0);
+    const rank = (log: LogFoundInJournal): number => (this.#unreplayable.has(log) ? 1 : 0);
     for (const log of [...journal.found.values()].filter(isDue).sort((a, b) => rank(a) - rank(b))) {
       if (log.isDamaged || opening.has(log.name) || names.isProvisional(log)) continue;
       if (replayed++ === max) return;
       try {
-        runNow(this.replay(log.name));
+        runStepsBlocking(this.replay(log.name));
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
         this.#unreplayable.add(log);
@@ -148,7 +148,7 @@ export class JournalCheckpoints {
       account.releaseLater();
     };
     this.#isFlushing = true;
-    await inBatches(due, flush, undefined, FLUSHES_AT_A_TIME);
+    await runWithLimitedConcurrency(due, flush, undefined, FLUSHES_AT_A_TIME);
     if (!this.#isClosed) await this.#trim(isUrgent);
     this.#isFlushing = false;
   }

@@ -4,11 +4,11 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { LogError } from '../files/log-error.ts';
-import type { Step } from '../files/steps.ts';
+import type { DiskIoStep } from '../files/steps.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { RecoveryDeps } from '../recovery/recovery.ts';
 import type { LogJournal, PartitionLogDeps } from '../segment/log-types.ts';
-import type { DirectoryParts } from './directory-parts.ts';
+import type { LogDirectorySharedState } from './directory-parts.ts';
 import type { ProducerAges } from './producer-ages.ts';
 
 /** The replica that uses a log, and is told of its faults. */
@@ -38,7 +38,7 @@ export interface SharedLogDeps
       | 'syncParent'
     >,
     Pick<LogJournal, 'onJournalBacked'> {
-  readonly parts: DirectoryParts;
+  readonly parts: LogDirectorySharedState;
   producerAges?: ProducerAges;
 }
 
@@ -102,7 +102,7 @@ export class LogDeps implements PartitionLogDeps, RecoveryDeps {
     return logStarts.write();
   }
 
-  beforeTruncation(): Step {
+  beforeTruncation(): DiskIoStep {
     const { name, topicId } = this.journal.account.log;
     const { failedLogs } = this.#shared.parts;
     failedLogs.add(name, topicId, 'cut');

@@ -31,43 +31,43 @@ import { DirectoryOffsets } from './directory-offsets.ts';
 import {
   createDirectoryDurably,
   removeInterruptedLeftovers,
-  takeOwnership,
-  findPartitions,
+  claimDataDirectory,
+  findPartitionLogsOnDisk,
 } from './directory-start.ts';
 import type { DirectoryOwner } from './directory-start.ts';
 import { DurableLogs, lostLogsOf } from './durable-logs.ts';
 import type { LostLog } from './durable-logs.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
-import { FailedLogs, notTrusted } from './failed-logs.ts';
+import { FailedLogs, untrustedLogError } from './failed-logs.ts';
 import { FreeSpace } from '../files/free-space.ts';
-import { GroupCommit } from '../files/group-commit.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { LogDeps } from './log-deps.ts';
 import type { LogOwner, SharedLogDeps } from './log-deps.ts';
 import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError, openErrorKindOf } from '../files/log-error.ts';
+import { LogError, logOpenErrorKindOf } from '../files/log-error.ts';
 import { Journal } from '../journal/journal.ts';
-import { endOffsetOf, readJournal } from '../journal/journal-reader.ts';
-import type { ClosingFiles } from '../segment/log-types.ts';
-import { JOURNAL_LAYOUT, writeMetaProperties, NEW_LAYOUT } from './meta-properties.ts';
-import type { FoundProperties } from './meta-properties.ts';
-import { beginIncarnation } from './incarnations.ts';
+import { journaledLogEndOffset, readJournal } from '../journal/journal-reader.ts';
+import type { FilesSavedOnLogClose } from '../segment/log-types.ts';
+import { JOURNAL_LAYOUT_VERSION, writeMetaProperties, NEW_LAYOUT } from './meta-properties.ts';
+import type { StoredMetaProperties } from './meta-properties.ts';
+import { recordBrokerIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
 import { readDirectoryMetadata, topicNameToStore } from '../files/partition-directory.ts';
 import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
 import { ProducerAges } from './producer-ages.ts';
-import type { ProducerBudget } from '../producers/producer-budget.ts';
+import type { ProducerStateMemoryBudget } from '../producers/producer-budget.ts';
 import { WriteCount } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
-import { runInSlices, runNow } from '../files/steps.ts';
-import type { YieldPolicy, Steps } from '../files/steps.ts';
+import { runStepsInTimeSlices, runStepsBlocking } from '../files/steps.ts';
+import type { YieldPolicy, DiskIoSteps } from '../files/steps.ts';
 import type { Decompressor } from '../segment/time-lookup.ts';
-import { DirectoryCheckpoints, inBatches } from './directory-checkpoints.ts';
-import type { DirectoryParts } from './directory-parts.ts';
+import { DirectoryCheckpoints, runWithLimitedConcurrency } from './directory-checkpoints.ts';
+import type { LogDirectorySharedState } from './directory-parts.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
-import { allowReopening } from './doubtful-failures.ts';
+import { allowFailedLogReopening } from './doubtful-failures.ts';
 
 /**
  * How many new logs may be created, or synced for the first time, concurrently. The limit keeps I/O
@@ -147,12 +147,12 @@ export class LogDirectory {
   readonly #journalCheckpoints: JournalCheckpoints;
   readonly #removal: LogRemoval;
   readonly #checkpoints: DirectoryCheckpoints;
-  readonly #namesSync: GroupCommit;
+  readonly #namesSync: FsyncGroupCommit;
   readonly #logs: Map<string, PartitionLog> = new Map();
   readonly #offsets: DirectoryOffsets;
   readonly #opening: Map<string, Promise<PartitionLog>> = new Map();
   readonly #found: Map<string, PartitionDirectory>;
-  #properties: FoundProperties;
+  #properties: StoredMetaProperties;
   #closing = false;
   readonly #unclean: Set<string> = new Set();
   /** The logs that only the cluster metadata list as failed, since the time of an earlier release. */
@@ -187,11 +187,11 @@ export class LogDirectory {
     this.root = root;
     this.#deps = deps;
     this.#lock = lock;
-    this.#namesSync = new GroupCommit(() => disk.syncDirectory(root));
-    this.#properties = takeOwnership(options, disk, deps.logger);
+    this.#namesSync = new FsyncGroupCommit(() => disk.syncDirectory(root));
+    this.#properties = claimDataDirectory(options, disk, deps.logger);
     this.clusterId = this.#properties.clusterId;
     this.directoryId = this.#properties.directoryId;
-    this.incarnations = beginIncarnation(disk, root, options.newDirectoryId());
+    this.incarnations = recordBrokerIncarnation(disk, root, options.newDirectoryId());
     const mark = takeCleanShutdownFile(root, disk);
     this.wasCleanShutdown = mark !== undefined;
     this.hasCleanEnd = mark ?? (() => false);
@@ -207,11 +207,11 @@ export class LogDirectory {
       deps.logger,
       this.#journal.writeBuffers,
     );
-    if (this.#properties.layout === JOURNAL_LAYOUT) this.#journal.files.allowAppends();
+    if (this.#properties.layout === JOURNAL_LAYOUT_VERSION) this.#journal.files.allowAppends();
     const durableLogs = (this.#durableLogs = new DurableLogs(disk, root));
     const { recoveryPoints } = (this.#offsets = new DirectoryOffsets(disk, root, deps.logger));
     const summary = { disk, root, listing, names: this.names, durableLogs, recoveryPoints };
-    this.partitions = findPartitions(summary, stored);
+    this.partitions = findPartitionLogsOnDisk(summary, stored);
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
     this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
     for (const { name, topic, partition, topicId } of this.partitions) {
@@ -229,7 +229,7 @@ export class LogDirectory {
     const lost = new Set(this.lost.map(({ name }) => name));
     this.#offsets.keepOnly((name) => this.#found.has(name) || lost.has(name));
     this.#rewriteJournalBacked();
-    const parts: DirectoryParts = {
+    const parts: LogDirectorySharedState = {
       root,
       disk,
       names: this.names,
@@ -259,7 +259,7 @@ export class LogDirectory {
   }
 
   /** Keeps the producer state of all logs within a budget. Call it before any log is opened. */
-  limitProducers(budget: ProducerBudget): void {
+  limitProducers(budget: ProducerStateMemoryBudget): void {
     this.#logDeps.producerAges = new ProducerAges(this.root, budget, this.#deps);
   }
 
@@ -271,7 +271,7 @@ export class LogDirectory {
   #trustAllAgain(): void {
     for (const { name, topicId } of this.partitions) {
       if (topicId !== undefined && this.#failedLogs.has(name, topicId))
-        runNow(this.#trustAgain(name));
+        runStepsBlocking(this.#trustAgain(name));
     }
     try {
       this.#failedLogs.writeNow();
@@ -289,8 +289,12 @@ export class LogDirectory {
     }
   }
 
-  #trustAgain(name: string): Steps<void> {
-    return allowReopening({ ...this.#deps, failedLogs: this.#failedLogs }, name, this.pathOf(name));
+  #trustAgain(name: string): DiskIoSteps<void> {
+    return allowFailedLogReopening(
+      { ...this.#deps, failedLogs: this.#failedLogs },
+      name,
+      this.pathOf(name),
+    );
   }
 
   #rewriteJournalBacked(): void {
@@ -318,7 +322,7 @@ export class LogDirectory {
   openLog(options: OpenLogOptions): PartitionLog {
     const name = this.#nameOf(options);
     try {
-      return runNow(this.#openSteps(name, options));
+      return runStepsBlocking(this.#openSteps(name, options));
     } catch (error) {
       throw openError(name, error);
     }
@@ -335,7 +339,7 @@ export class LogDirectory {
       if (this.#closing) throw new LogError('closed', `${this.root} is closed`);
       return pace.yieldIfDue();
     };
-    const opening = runInSlices(this.#openSteps(name, options), { yieldIfDue });
+    const opening = runStepsInTimeSlices(this.#openSteps(name, options), { yieldIfDue });
     this.#opening.set(name, opening);
     try {
       return await opening;
@@ -377,11 +381,12 @@ export class LogDirectory {
     if (this.wasCleanShutdown || !this.#found.has(name)) return false;
     const recoveryPoint = this.#offsets.recoveryPoints.get(name);
     const journaled = this.#journal.found.get(name);
-    if (journaled?.isJournalBacked === true) return endOffsetOf(journaled) > (recoveryPoint ?? 0);
+    if (journaled?.isJournalBacked === true)
+      return journaledLogEndOffset(journaled) > (recoveryPoint ?? 0);
     return journaled !== undefined || recoveryPoint === undefined;
   }
 
-  *#openSteps(name: string, options: OpenLogOptions): Steps<PartitionLog> {
+  *#openSteps(name: string, options: OpenLogOptions): DiskIoSteps<PartitionLog> {
     const { topic, partition, topicId, config, nowMs } = options;
     if (parsePartitionName(name) === undefined) {
       const message = `"${topic}" is not a valid topic name, so it cannot have a log in ${this.root}`;
@@ -398,7 +403,7 @@ export class LogDirectory {
     const acceptsLoss = this.#failedLogs.isLossAccepted(name, topicId);
     const isThere =
       this.#journal.journalBackedId(name) !== undefined || this.#deps.disk.exists(directory);
-    if (!isTrusted && isThere) throw notTrusted(this.root, name);
+    if (!isTrusted && isThere) throw untrustedLogError(this.root, name);
     if (!heldRecords && !isThere) {
       this.#offsets.forget(name);
       this.#failedLogs.removeLater(name);
@@ -585,14 +590,14 @@ export class LogDirectory {
    * disk error, nothing changes.
    */
   journalAppends(): void {
-    if (this.#properties.layout === JOURNAL_LAYOUT) return;
+    if (this.#properties.layout === JOURNAL_LAYOUT_VERSION) return;
     try {
-      writeMetaProperties(this.#deps.disk, this.root, this.#properties, JOURNAL_LAYOUT);
+      writeMetaProperties(this.#deps.disk, this.root, this.#properties, JOURNAL_LAYOUT_VERSION);
     } catch (error) {
       if (error instanceof DiskError) return;
       throw error;
     }
-    this.#properties = { ...this.#properties, layout: JOURNAL_LAYOUT };
+    this.#properties = { ...this.#properties, layout: JOURNAL_LAYOUT_VERSION };
     this.#journal.files.allowAppends();
   }
 
@@ -707,8 +712,8 @@ export class LogDirectory {
     const isDone = ({ name, directory }: PartitionDirectory): boolean =>
       this.#logs.has(name) || !disk.exists(`${this.root}/${directory}`);
     let isClean = this.wasCleanShutdown || this.partitions.every(isDone);
-    await inBatches(logs, async (log) => {
-      let writes: ClosingFiles = 'all';
+    await runWithLimitedConcurrency(logs, async (log) => {
+      let writes: FilesSavedOnLogClose = 'all';
       if (logs.length > FEW_LOGS) {
         isClean &&= this.#unclean.size === 0 && clock.monotonicMs() < untilMs;
         writes = isClean ? 'needed' : 'none';
@@ -722,5 +727,5 @@ export class LogDirectory {
 function openError(name: string, error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   const message = `cannot open the log of ${name}: ${error.message}`;
-  return new LogError(openErrorKindOf(error), message, { cause: error });
+  return new LogError(logOpenErrorKindOf(error), message, { cause: error });
 }

@@ -11,7 +11,7 @@ import {
   parsePartitionName,
 } from '../files/file-names.ts';
 import {
-  deletedDirectory,
+  deletedLogDirectoryName,
   identifyPartition,
   readDirectoryMetadata,
   setAsideTopicId,
@@ -19,9 +19,9 @@ import {
 } from '../files/partition-directory.ts';
 import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import type { JournalCheckpoints } from './journal-checkpoints.ts';
-import { runNow } from '../files/steps.ts';
+import { runStepsBlocking } from '../files/steps.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
-import type { DirectoryParts } from './directory-parts.ts';
+import type { LogDirectorySharedState } from './directory-parts.ts';
 import { removeTreeRetrying } from '../files/descriptor-reserve.ts';
 
 /**
@@ -31,11 +31,11 @@ import { removeTreeRetrying } from '../files/descriptor-reserve.ts';
 const REPLAYED_PER_LISTING = 20;
 
 export class LogRemoval {
-  readonly #parts: DirectoryParts;
+  readonly #parts: LogDirectorySharedState;
   readonly #checkpoints: JournalCheckpoints;
   readonly #deleting: Set<Promise<void>> = new Set();
 
-  constructor(parts: DirectoryParts, checkpoints: JournalCheckpoints) {
+  constructor(parts: LogDirectorySharedState, checkpoints: JournalCheckpoints) {
     this.#parts = parts;
     this.#checkpoints = checkpoints;
   }
@@ -75,10 +75,11 @@ export class LogRemoval {
     // either the file `durable-logs` or the log's own metadata says so, because the latter may be
     // corrupt.
     if (!durableLogs.has(name, topicId) && !this.#belongsToTopic(name, topicId)) return undefined;
-    if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
+    if (journal.found.get(name)?.isDamaged === false)
+      runStepsBlocking(this.#checkpoints.replay(name));
     const from = pathOf(name);
     if (!disk.exists(from)) return undefined;
-    runNow(journal.salvage(name));
+    runStepsBlocking(journal.salvage(name));
     const to = setAsideDirectory(from, topicId, nowMs);
     disk.rename(from, to);
     disk.syncDirectoryNow(root);
@@ -115,7 +116,7 @@ export class LogRemoval {
     const deleted =
       name === undefined
         ? path.slice(0, -SET_ASIDE_SUFFIX.length) + DELETED_SUFFIX
-        : deletedDirectory(path, topicId);
+        : deletedLogDirectoryName(path, topicId);
     disk.removeTree(deleted);
     disk.rename(path, deleted);
     // Drop the state for this partition name before any await, during which a new log may reuse it.
@@ -162,7 +163,7 @@ export class LogRemoval {
     }
     const directory = pathOf(name);
     if (disk.exists(directory)) {
-      const deleted = deletedDirectory(directory, topicId);
+      const deleted = deletedLogDirectoryName(directory, topicId);
       disk.removeTree(deleted);
       disk.rename(directory, deleted);
       await disk.syncDirectory(root);

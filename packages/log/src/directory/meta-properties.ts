@@ -9,7 +9,7 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { readFile, replaceFileNow } from '../files/checkpoint-file.ts';
+import { readFile, replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
 import { META_PROPERTIES_FILE as FILE } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 
@@ -20,11 +20,11 @@ export interface MetaProperties {
 }
 
 /** The format version of a data directory whose segments may lack records that are synced in the shared journal. */
-export const JOURNAL_LAYOUT = 3;
+export const JOURNAL_LAYOUT_VERSION = 3;
 export const NEW_LAYOUT = 2;
 const OLDEST_LAYOUT_VERSION = 1;
 
-export interface FoundProperties extends MetaProperties {
+export interface StoredMetaProperties extends MetaProperties {
   readonly layout: number;
   /** Whether an earlier release has written the file; see `doubtful-failures.ts`. */
   readonly hasDoubtfulFailures: boolean;
@@ -34,7 +34,7 @@ export interface FoundProperties extends MetaProperties {
  * Reads the file `meta.properties`. Undefined if there is none. Throws a LogError (`foreign`) if it
  * is invalid.
  */
-export function readMetaProperties(disk: Disk, root: string): FoundProperties | undefined {
+export function readMetaProperties(disk: Disk, root: string): StoredMetaProperties | undefined {
   const path = `${root}/${FILE}`;
   const bytes = readFile(disk, path);
   if (bytes === undefined) return undefined;
@@ -66,10 +66,10 @@ function layoutVersion(text: string | undefined, path: string): number {
     throw new RangeError(`version is ${text ?? 'missing'}`);
   }
   const version = Number(text);
-  if (version <= JOURNAL_LAYOUT) return version;
+  if (version <= JOURNAL_LAYOUT_VERSION) return version;
   const message =
     `${path}: the data directory has layout ${version}, but this version of relevo only supports layouts ` +
-    `up to ${JOURNAL_LAYOUT}. Use the version of relevo that used it last, or a newer one`;
+    `up to ${JOURNAL_LAYOUT_VERSION}. Use the version of relevo that used it last, or a newer one`;
   throw new LogError('foreign', message);
 }
 
@@ -87,11 +87,11 @@ export function writeMetaProperties(
     `directory.id=${properties.directoryId}`,
     'failures.version=2',
   ];
-  replaceFileNow(disk, `${root}/${FILE}`, utf8Encode(`${lines.join('\n')}\n`));
+  replaceFileDurablyBlocking(disk, `${root}/${FILE}`, utf8Encode(`${lines.join('\n')}\n`));
 }
 
 /** Throws a LogError (`foreign`) if the directory belongs to another cluster or broker. */
-export function checkOwner(
+export function checkDataDirectoryOwner(
   root: string,
   found: MetaProperties,
   expected: { readonly clusterId?: string | undefined; readonly nodeId: BrokerId },

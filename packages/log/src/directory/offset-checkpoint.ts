@@ -9,13 +9,13 @@ import type { Disk, Logger } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  isOurCheckpoint,
+  hasRelevoCheckpointFormat,
   readFileIfReadable,
   replaceFileOffLoop,
   replaceFileCancellingWrites,
 } from '../files/checkpoint-file.ts';
 import { parsePartitionName } from '../files/file-names.ts';
-import { GroupCommit } from '../files/group-commit.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
 
 /** One offset per partition, by partition name. */
 export type PartitionOffsets = ReadonlyMap<string, Offset>;
@@ -33,7 +33,7 @@ export class OffsetCheckpoint {
   readonly #durableLines: Map<string, string | undefined> = new Map();
   /** The names of partitions that were removed in memory, but may still be in the file on disk. */
   readonly #discarded: Set<string> = new Set();
-  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
+  readonly #commit: FsyncGroupCommit = new FsyncGroupCommit(() => this.#write());
   #changed = false;
   /** Counts synchronous rewrites of the file, so that a background write can tell that its content is outdated. */
   #rewriteCount = 0;
@@ -109,7 +109,7 @@ export class OffsetCheckpoint {
   check(): string | undefined {
     // A matching CRC shows that the file is intact. That saves parsing one line per log.
     const bytes = readFileIfReadable(this.#disk, this.#path);
-    if (bytes && isOurCheckpoint(bytes) && decodeCheckpoint(bytes)?.[0] !== undefined)
+    if (bytes && hasRelevoCheckpointFormat(bytes) && decodeCheckpoint(bytes)?.[0] !== undefined)
       return undefined;
     const lines = readLines(this.#disk, this.#path);
     const hasProofs = (): boolean =>
@@ -161,7 +161,7 @@ export class OffsetCheckpoint {
   }
 }
 
-export interface StoredOffsets {
+export interface CheckpointedOffsets {
   /**
    * The offsets by partition name. Empty if there is no file. Undefined if it is damaged or cannot
    * be read.
@@ -171,7 +171,7 @@ export interface StoredOffsets {
   readonly unproven: ReadonlySet<string>;
 }
 
-export function readOffsets(disk: Disk, path: string): StoredOffsets {
+export function readOffsetCheckpointFile(disk: Disk, path: string): CheckpointedOffsets {
   const lines = readLines(disk, path);
   const offsets = new Map<string, Offset>();
   const unproven = new Set<string>();
@@ -188,7 +188,7 @@ function readLines(disk: Disk, path: string): Map<string, string> | undefined {
   const bytes = readFileIfReadable(disk, path);
   if (bytes === undefined) return disk.exists(path) ? undefined : byName;
   const lines = decodeCheckpoint(bytes);
-  const isOurs = isOurCheckpoint(bytes);
+  const isOurs = hasRelevoCheckpointFormat(bytes);
   for (const line of lines ?? []) {
     const match = LINE.exec(line);
     if (match === null || !Number.isSafeInteger(Number(match[3]))) return undefined;

@@ -16,7 +16,7 @@ import {
 } from '../files/checkpoint-file.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { FEW_PRODUCERS } from '../producers/producer-budget.ts';
-import type { ProducerBudget } from '../producers/producer-budget.ts';
+import type { ProducerStateMemoryBudget } from '../producers/producer-budget.ts';
 import { ProducerHistory } from '../producers/producer-history.ts';
 import type { OffsetAge } from '../producers/producer-history.ts';
 
@@ -34,14 +34,14 @@ interface ProducerAgesDeps {
 export class ProducerAges {
   /** When each log's batches were written, by partition name. Includes logs that are not open yet. */
   readonly histories: Map<string, ProducerHistory> = new Map();
-  readonly budget: ProducerBudget;
+  readonly budget: ProducerStateMemoryBudget;
   readonly #root: string;
   readonly #path: string;
   readonly #deps: ProducerAgesDeps;
   #dueMs = -Infinity;
   #isDiscarded = false;
 
-  constructor(root: string, budget: ProducerBudget, deps: ProducerAgesDeps) {
+  constructor(root: string, budget: ProducerStateMemoryBudget, deps: ProducerAgesDeps) {
     this.budget = budget;
     this.#root = root;
     this.#path = `${root}/producer-ages`;

@@ -10,13 +10,13 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import { TEMPORARY_SUFFIX } from './file-names.ts';
-import { isDiskError, isUnreadable } from './log-error.ts';
-import { retryingOpens } from './descriptor-reserve.ts';
+import { isDiskError, isUnreadableDiskError } from './log-error.ts';
+import { retryOnDescriptorShortage } from './descriptor-reserve.ts';
 
 const VERSION = '1';
 const VERSION_WITHOUT_CRC = '0';
 
-export const parentOf = (path: string): string => path.slice(0, path.lastIndexOf('/'));
+export const parentDirectoryOf = (path: string): string => path.slice(0, path.lastIndexOf('/'));
 
 export function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
   const file = disk.open(path, 'create');
@@ -30,22 +30,22 @@ export function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
 /** Replaces the file without syncing. */
 export function replaceFile(disk: Disk, path: string, bytes: Uint8Array): void {
   const aside = path + TEMPORARY_SUFFIX;
-  overwrite(disk, aside, bytes).close();
+  overwriteFileAndKeepOpen(disk, aside, bytes).close();
   disk.rename(aside, path);
 }
 
 /** Replaces the file durably, blocking: for start-up, recovery and rare events. */
-export function replaceFileNow(disk: Disk, path: string, bytes: Uint8Array): void {
+export function replaceFileDurablyBlocking(disk: Disk, path: string, bytes: Uint8Array): void {
   // Must differ from the temporary file of `replaceFileDurably`, which may run at the same time.
   const aside = `${path}.now${TEMPORARY_SUFFIX}`;
-  const file = overwrite(disk, aside, bytes);
+  const file = overwriteFileAndKeepOpen(disk, aside, bytes);
   try {
     file.datasyncNow();
   } finally {
     file.close();
   }
   disk.rename(aside, path);
-  disk.syncDirectoryNow(parentOf(path));
+  disk.syncDirectoryNow(parentDirectoryOf(path));
 }
 
 /**
@@ -57,7 +57,8 @@ export const replaceFileDurably = (
   path: string,
   bytes: Uint8Array,
   isCurrent: () => boolean = () => true,
-): Promise<void> => retryingOpens(disk, () => replaceAndSync(disk, path, bytes, isCurrent));
+): Promise<void> =>
+  retryOnDescriptorShortage(disk, () => replaceAndSync(disk, path, bytes, isCurrent));
 
 async function replaceAndSync(
   disk: Disk,
@@ -66,7 +67,7 @@ async function replaceAndSync(
   isCurrent: () => boolean,
 ): Promise<void> {
   const aside = path + TEMPORARY_SUFFIX;
-  const file = overwrite(disk, aside, bytes);
+  const file = overwriteFileAndKeepOpen(disk, aside, bytes);
   try {
     await file.datasync();
   } finally {
@@ -74,7 +75,7 @@ async function replaceAndSync(
   }
   if (!isCurrent()) return;
   disk.rename(aside, path);
-  await disk.syncDirectory(parentOf(path));
+  await disk.syncDirectory(parentDirectoryOf(path));
 }
 
 /**
@@ -95,11 +96,11 @@ export function replaceFileCancellingWrites(disk: Disk, path: string, bytes: Uin
   // Delete the temporary file of any background write to this path. Its pending rename then fails,
   // instead of replacing the new content with older content.
   if (disk.replaceOffLoop !== undefined) disk.remove(path + TEMPORARY_SUFFIX);
-  replaceFileNow(disk, path, bytes);
+  replaceFileDurablyBlocking(disk, path, bytes);
 }
 
 /** Writes off the event loop, if the disk can. */
-export const writeOffLoop = async (
+export const writeFileOffEventLoop = async (
   file: DiskFile,
   bytes: Uint8Array,
   position: number,
@@ -107,7 +108,7 @@ export const writeOffLoop = async (
   file.writeOffLoop ? file.writeOffLoop(bytes, position) : file.write(bytes, position);
 
 /** Overwrites a file and returns it open. */
-export function overwrite(disk: Disk, path: string, bytes: Uint8Array): DiskFile {
+export function overwriteFileAndKeepOpen(disk: Disk, path: string, bytes: Uint8Array): DiskFile {
   const file = disk.open(path, 'create');
   try {
     file.truncate(0);
@@ -157,7 +158,7 @@ export function readFileIfReadable(disk: Disk, path: string): Uint8Array | undef
   try {
     return readFile(disk, path);
   } catch (error) {
-    if (isUnreadable(error)) return undefined;
+    if (isUnreadableDiskError(error)) return undefined;
     throw error;
   }
 }
@@ -187,7 +188,7 @@ export function decodeCheckpoint(bytes: Uint8Array): string[] | undefined {
  * Whether the checkpoint has Relevo's own format (version 1, with a CRC), so that its content can
  * be relied on.
  */
-export const isOurCheckpoint = (bytes: Uint8Array): boolean =>
+export const hasRelevoCheckpointFormat = (bytes: Uint8Array): boolean =>
   utf8Decode(bytes.subarray(0, 2)) === `${VERSION}\n`;
 
 const crcOf = (text: string): string => crc32c(utf8Encode(text)).toString(16).padStart(8, '0');

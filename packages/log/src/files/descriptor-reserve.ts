@@ -40,12 +40,14 @@ export const hasSpareDescriptors = (disk: Disk): boolean =>
   !(disk instanceof DescriptorReservingDisk) || disk.shortage() === undefined;
 
 /** Runs `work` again for as long as it fails for lack of descriptors. It must be safe to repeat. */
-export const retryingOpens = <Result>(disk: Disk, work: () => Promise<Result>): Promise<Result> =>
-  disk instanceof DescriptorReservingDisk ? disk.retryingOpens(work) : work();
+export const retryOnDescriptorShortage = <Result>(
+  disk: Disk,
+  work: () => Promise<Result>,
+): Promise<Result> => (disk instanceof DescriptorReservingDisk ? disk.retryingOpens(work) : work());
 
 /** Removes a directory and its contents, once there is a descriptor to list it with. */
 export const removeTreeRetrying = (disk: Disk, path: string): Promise<void> =>
-  retryingOpens(disk, async () => disk.removeTree(path));
+  retryOnDescriptorShortage(disk, async () => disk.removeTree(path));
 
 export class DescriptorReservingDisk implements Disk {
   readonly replaceOffLoop: Disk['replaceOffLoop'];

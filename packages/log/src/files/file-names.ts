@@ -17,7 +17,7 @@ export const SNAPSHOT_SUFFIX = '.snapshot';
  * The suffix of the empty file `N.synced`, which proves that all records before the segment with
  * base offset N were synced; see `required-range.ts`.
  */
-export const SYNCED_SUFFIX = '.synced';
+export const SYNCED_MARKER_FILE_SUFFIX = '.synced';
 /**
  * The suffix of a file that tells crash recovery where in a log it can start reading; see
  * `recovery-start.ts`.
@@ -53,12 +53,12 @@ export const HIGH_WATERMARKS_FILE = 'replication-offset-checkpoint';
 /** In the data directory: the log start offsets. */
 export const LOG_STARTS_FILE = 'log-start-offset-checkpoint';
 export const EPOCH_FILE = 'leader-epoch-checkpoint';
-export const METADATA_FILE = 'partition.metadata';
+export const PARTITION_METADATA_FILE = 'partition.metadata';
 /** The file that records a log's truncation, so that crash recovery does not mistake it for data loss. */
-export const TRUNCATION_FILE = 'truncation-checkpoint';
+export const TRUNCATION_CHECKPOINT_FILE = 'truncation-checkpoint';
 export const REWIND_FILE = 'rewind-checkpoint';
 /** A log's file that says below which offset compaction may have left gaps; see `gaps.ts`. */
-export const COMPACTION_FILE = 'compaction-checkpoint';
+export const COMPACTION_CHECKPOINT_FILE = 'compaction-checkpoint';
 
 const OFFSET_DIGITS = 20;
 const OFFSET_NAME =
@@ -93,7 +93,12 @@ export function fileOffsetsOf(disk: Disk, directory: string, suffix: string): Of
 /** Whether a log creates files with this name in its directory. */
 export const isLogFile = (name: string): boolean =>
   parseOffsetFileName(name) !== undefined ||
-  [METADATA_FILE, EPOCH_FILE, TRUNCATION_FILE, COMPACTION_FILE].includes(name) ||
+  [
+    PARTITION_METADATA_FILE,
+    EPOCH_FILE,
+    TRUNCATION_CHECKPOINT_FILE,
+    COMPACTION_CHECKPOINT_FILE,
+  ].includes(name) ||
   name.endsWith(TEMPORARY_SUFFIX) ||
   name.endsWith(DELETED_SUFFIX);
 

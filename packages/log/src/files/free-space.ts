@@ -12,9 +12,9 @@
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';
 
-export const RESERVE_BYTES: number = 64 * 2 ** 20;
+export const DISK_RESERVE_BYTES: number = 64 * 2 ** 20;
 /** A full disk counts as having room again once at least this much is free, besides `log.disk.reserve.bytes`. */
-export const ROOM_AGAIN_BYTES: number = 2 ** 20;
+export const DISK_FULL_HYSTERESIS_BYTES: number = 2 ** 20;
 /**
  * Advice for operators whose disk is full. It does not suggest a lower retention, which may free
  * nothing because only whole segments are deleted.
@@ -30,7 +30,7 @@ const USABLE_SHARE = 0.5;
  */
 const BORROWED_SHARE = 0.875;
 
-export interface Fullness {
+export interface DiskFullness {
   /**
    * Whether the disk is so full that even small appends are refused. Coordinators' logs and
    * transaction markers may still use the reserved space.
@@ -40,7 +40,7 @@ export interface Fullness {
   readonly isReserveUsed: boolean;
 }
 
-export const lacksRoom = (disk: Fullness | undefined, usesReserve = false): boolean =>
+export const lacksDiskSpace = (disk: DiskFullness | undefined, usesReserve = false): boolean =>
   (usesReserve ? disk?.isReserveUsed : disk?.isDiskFull) === true;
 
 /** Appends that are accepted, but not written yet. They count as used space. */
@@ -48,7 +48,7 @@ interface Unwritten {
   readonly unwrittenBytes: number;
 }
 
-export class FreeSpace implements Fullness {
+export class FreeSpace implements DiskFullness {
   readonly #disk: Disk;
   readonly #path: string;
   /** Appends that would leave less than this free are rejected. */
@@ -65,7 +65,7 @@ export class FreeSpace implements Fullness {
   constructor(
     disk: Disk,
     path: string,
-    reserveBytes: number = RESERVE_BYTES,
+    reserveBytes: number = DISK_RESERVE_BYTES,
     logger?: Logger,
     tails?: Unwritten,
   ) {
@@ -85,11 +85,11 @@ export class FreeSpace implements Fullness {
     return this.#neededBytes !== undefined;
   }
   get isDiskFull(): boolean {
-    return this.isShort && this.#freeBytes - this.reserveBytes < ROOM_AGAIN_BYTES;
+    return this.isShort && this.#freeBytes - this.reserveBytes < DISK_FULL_HYSTERESIS_BYTES;
   }
   get isReserveUsed(): boolean {
     const keptBytes = (1 - USABLE_SHARE) * this.reserveBytes;
-    return this.isShort && this.#freeBytes - keptBytes < ROOM_AGAIN_BYTES;
+    return this.isShort && this.#freeBytes - keptBytes < DISK_FULL_HYSTERESIS_BYTES;
   }
   /** Whether the disk is full or nearly so: less than twice `log.disk.reserve.bytes` is free. */
   get isLow(): boolean {
@@ -148,7 +148,7 @@ export class FreeSpace implements Fullness {
     this.#hasRefused = false;
     if (this.#neededBytes === undefined) {
       if (spare <= 0) this.#begin(1);
-    } else if (!hasRefused && spare >= Math.max(this.#neededBytes, ROOM_AGAIN_BYTES)) {
+    } else if (!hasRefused && spare >= Math.max(this.#neededBytes, DISK_FULL_HYSTERESIS_BYTES)) {
       this.#neededBytes = undefined;
       this.#logger?.warn('there is room on the disk again: appends are accepted', this.#facts());
     }

@@ -26,21 +26,24 @@
 import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { decodeCheckpoint, encodeCheckpoint, readFileIfReadable } from './checkpoint-file.ts';
-import { COMPACTION_FILE } from './file-names.ts';
+import { COMPACTION_CHECKPOINT_FILE } from './file-names.ts';
 
 /** The value of `CompactionGaps.below` if `compaction-checkpoint` is damaged: gaps are allowed anywhere. */
-export const GAPS_ANYWHERE: Offset = Number.MAX_SAFE_INTEGER as Offset;
+export const COMPACTION_GAPS_ANYWHERE: Offset = Number.MAX_SAFE_INTEGER as Offset;
 
 /**
  * The offsets below which compaction may have removed batches, markers and tombstones from a log.
  */
-export interface GapLimits {
+export interface CompactionGapLimits {
   readonly below: number;
   readonly markersRemovedBelow: number;
   readonly tombstonesRemovedBelow: number;
 }
 
-export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimits => ({
+export const maxCompactionGapLimits = (
+  one: CompactionGapLimits,
+  other: Partial<CompactionGapLimits>,
+): CompactionGapLimits => ({
   below: Math.max(one.below, other.below ?? 0),
   markersRemovedBelow: Math.max(one.markersRemovedBelow, other.markersRemovedBelow ?? 0),
   tombstonesRemovedBelow: Math.max(one.tombstonesRemovedBelow, other.tombstonesRemovedBelow ?? 0),
@@ -50,7 +53,7 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
  * Where compaction may have left gaps in a log's offsets. There is one per log, shared by
  * everything that reads its batches.
  */
-export class CompactionGaps implements GapLimits {
+export class CompactionGaps implements CompactionGapLimits {
   #below: Offset;
   /**
    * The `gaps below` offset as read from `compaction-checkpoint`: compaction may have removed
@@ -64,9 +67,9 @@ export class CompactionGaps implements GapLimits {
   /** Compaction may have removed expired tombstones below this offset. */
   tombstonesRemovedBelow: Offset;
 
-  constructor(state: Partial<GapLimits & { compactedTo: number }> = {}) {
+  constructor(state: Partial<CompactionGapLimits & { compactedTo: number }> = {}) {
     this.#below = (state.below ?? 0) as Offset;
-    this.statedBelow = this.#below === GAPS_ANYWHERE ? 0 : this.#below;
+    this.statedBelow = this.#below === COMPACTION_GAPS_ANYWHERE ? 0 : this.#below;
     this.compactedTo = (state.compactedTo ?? 0) as Offset;
     this.markersRemovedBelow = (state.markersRemovedBelow ?? 0) as Offset;
     this.tombstonesRemovedBelow = (state.tombstonesRemovedBelow ?? 0) as Offset;
@@ -89,7 +92,7 @@ export class CompactionGaps implements GapLimits {
    * Whether the current limits are at least as high as `limits`, so that `raise` would change
    * nothing.
    */
-  covers(limits: Partial<GapLimits>): boolean {
+  covers(limits: Partial<CompactionGapLimits>): boolean {
     return (
       (limits.below ?? 0) <= this.#below &&
       (limits.markersRemovedBelow ?? 0) <= this.markersRemovedBelow &&
@@ -97,8 +100,11 @@ export class CompactionGaps implements GapLimits {
     );
   }
 
-  raise(limits: GapLimits): void {
-    const { below, markersRemovedBelow, tombstonesRemovedBelow } = higherLimits(this, limits);
+  raise(limits: CompactionGapLimits): void {
+    const { below, markersRemovedBelow, tombstonesRemovedBelow } = maxCompactionGapLimits(
+      this,
+      limits,
+    );
     this.#below = below as Offset;
     this.markersRemovedBelow = markersRemovedBelow as Offset;
     this.tombstonesRemovedBelow = tombstonesRemovedBelow as Offset;
@@ -113,7 +119,10 @@ export class CompactionGaps implements GapLimits {
   }
 }
 
-export const encodeGaps = (limits: GapLimits, compactedTo: Offset): Uint8Array =>
+export const encodeCompactionGaps = (
+  limits: CompactionGapLimits,
+  compactedTo: Offset,
+): Uint8Array =>
   encodeCheckpoint([
     `gaps below ${limits.below}`,
     `compacted to ${compactedTo}`,
@@ -125,8 +134,8 @@ export const encodeGaps = (limits: GapLimits, compactedTo: Offset): Uint8Array =
  * Reads a log's `compaction-checkpoint`, which says where compaction may have left offset gaps. If
  * the file is damaged, the result allows gaps at any offset.
  */
-export function readGaps(disk: Disk, directory: string): CompactionGaps {
-  const path = `${directory}/${COMPACTION_FILE}`;
+export function readCompactionGaps(disk: Disk, directory: string): CompactionGaps {
+  const path = `${directory}/${COMPACTION_CHECKPOINT_FILE}`;
   if (!disk.exists(path)) return new CompactionGaps();
   const lines = decodeCheckpoint(readFileIfReadable(disk, path) ?? new Uint8Array(0)) ?? [];
   const numberIn = (line: number, name: string): number | undefined => {
@@ -135,8 +144,11 @@ export function readGaps(disk: Disk, directory: string): CompactionGaps {
   };
   const below = numberIn(0, 'gaps below');
   if (below === undefined) {
-    const removed = { markersRemovedBelow: GAPS_ANYWHERE, tombstonesRemovedBelow: GAPS_ANYWHERE };
-    return new CompactionGaps({ below: GAPS_ANYWHERE, ...removed });
+    const removed = {
+      markersRemovedBelow: COMPACTION_GAPS_ANYWHERE,
+      tombstonesRemovedBelow: COMPACTION_GAPS_ANYWHERE,
+    };
+    return new CompactionGaps({ below: COMPACTION_GAPS_ANYWHERE, ...removed });
   }
   return new CompactionGaps({
     below,

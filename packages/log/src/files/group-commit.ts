@@ -3,7 +3,7 @@
  * joins a run that has already begun: it waits for the next run, together with all other new
  * callers.
  */
-export class GroupCommit {
+export class FsyncGroupCommit {
   readonly #run: () => Promise<void>;
   #running: Promise<void> | undefined;
   #next: Promise<void> | undefined;

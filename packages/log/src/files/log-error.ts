@@ -93,21 +93,21 @@ export const lacksDescriptors = (thrown: unknown): boolean =>
     : thrown instanceof LogError && thrown.kind === 'noDescriptors';
 
 /** Whether the disk could not read something. A lack of descriptors says nothing about the disk. */
-export const isUnreadable = (thrown: unknown): thrown is DiskError =>
+export const isUnreadableDiskError = (thrown: unknown): thrown is DiskError =>
   thrown instanceof DiskError && !thrown.lacksDescriptors;
 
 /** Whether the log refused something for lack of space or descriptors, so that it can be retried. */
-export const isShortage = (thrown: unknown): boolean =>
+export const isSpaceOrDescriptorShortage = (thrown: unknown): boolean =>
   thrown instanceof LogError && (thrown.kind === 'diskFull' || thrown.kind === 'noDescriptors');
 
 /** The kind of LogError for a log that could not be opened. */
-export function openErrorKindOf(cause: DiskError): LogErrorKind {
+export function logOpenErrorKindOf(cause: DiskError): LogErrorKind {
   if (cause.lacksDescriptors) return 'noDescriptors';
   return cause.code === 'FULL' ? 'diskFull' : 'offline';
 }
 
-export const cannotOpenError = (directory: string, cause: DiskError): LogError =>
-  new LogError(openErrorKindOf(cause), `cannot open the log in ${directory}: ${cause.message}`, {
+export const cannotOpenLogError = (directory: string, cause: DiskError): LogError =>
+  new LogError(logOpenErrorKindOf(cause), `cannot open the log in ${directory}: ${cause.message}`, {
     cause,
   });
 

@@ -19,15 +19,15 @@ import { utf8Encode } from '@relevo/base/bytes';
 import type { Disk } from '@relevo/base/ports';
 import { sha256Hex } from '@relevo/base/sha256';
 import { DELETED_SUFFIX, SET_ASIDE_SUFFIX, parsePartitionName } from './file-names.ts';
-import { readMetadata } from './partition-metadata.ts';
+import { readPartitionMetadataFile } from './partition-metadata.ts';
 import type { PartitionMetadata } from './partition-metadata.ts';
-import { isUnreadable } from './log-error.ts';
+import { isUnreadableDiskError } from './log-error.ts';
 
 /**
  * The longest topic name that appears in full in a directory name. It leaves room for the partition
  * number and for suffixes such as `~TOPICID~MS.set-aside`, within the 255 bytes of a file name.
  */
-export const ORDINARY_TOPIC_MAX = 180;
+export const UNHASHED_TOPIC_LENGTH_MAX = 180;
 const BEGINNING_CHARS = 100;
 const LONG_NAME = new RegExp(`^(${TOPIC_NAME_PATTERN}~([0-9a-f]{64}))-(0|[1-9]\\d{0,9})$`);
 const SEPARATOR = '~';
@@ -36,7 +36,8 @@ const DEVICE = /^(con|prn|aux|nul|com\d|lpt\d)\./i;
 /**
  * Whether the topic's name is short enough to appear in full in its partitions' directory names.
  */
-export const fitsDirectoryName = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
+export const fitsDirectoryName = (topic: string): boolean =>
+  topic.length <= UNHASHED_TOPIC_LENGTH_MAX;
 
 /** Returns a directory name such as `orders-3`. A very long topic name is shortened, and its hash is added. */
 export function partitionDirectory(topic: string, partition: number): string {
@@ -66,7 +67,7 @@ export const topicNameToStore = (directory: string, topic: string): string | und
   directory.includes(SEPARATOR) ? topic : undefined;
 
 /** The name of the directory while it is deleted. */
-export const deletedDirectory = (directory: string, topicId: Uuid | undefined): string =>
+export const deletedLogDirectoryName = (directory: string, topicId: Uuid | undefined): string =>
   `${directory}${SEPARATOR}${topicId ?? ''}${DELETED_SUFFIX}`;
 
 /** Whether the name is that of a partition directory with a suffix, such as `orders-3.tmp`. */
@@ -82,7 +83,9 @@ export const setAsideDirectory = (directory: string, topicId: Uuid, nowMs: numbe
  */
 export function setAsideTopicId(disk: Disk, root: string, directory: string): Uuid | undefined {
   const named = /~([A-Za-z0-9_-]{22})~\d+\.set-aside$/.exec(directory)?.[1];
-  return named === undefined ? readMetadata(disk, `${root}/${directory}`).topicId : uuid(named);
+  return named === undefined
+    ? readPartitionMetadataFile(disk, `${root}/${directory}`).topicId
+    : uuid(named);
 }
 
 /** Whether `name` has the form of a partition directory: `orders-3`, or `orders~SHA256-3`. */
@@ -148,9 +151,9 @@ export function identifyPartition(
  */
 export function readDirectoryMetadata(disk: Disk, directory: string): PartitionMetadata {
   try {
-    return readMetadata(disk, directory);
+    return readPartitionMetadataFile(disk, directory);
   } catch (error) {
-    if (isUnreadable(error)) return { topicId: undefined, topic: undefined };
+    if (isUnreadableDiskError(error)) return { topicId: undefined, topic: undefined };
     throw error;
   }
 }

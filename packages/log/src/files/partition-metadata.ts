@@ -8,8 +8,8 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { readFile, replaceFileNow, writeFile } from './checkpoint-file.ts';
-import { METADATA_FILE } from './file-names.ts';
+import { readFile, replaceFileDurablyBlocking, writeFile } from './checkpoint-file.ts';
+import { PARTITION_METADATA_FILE } from './file-names.ts';
 
 const FORMAT = new RegExp(
   `^version: 0\ntopic_id: ([A-Za-z0-9_-]{22})(?:\ntopic: (${TOPIC_NAME_PATTERN})\n|\n?)$`,
@@ -25,36 +25,44 @@ export interface PartitionMetadata {
   readonly topic: string | undefined;
 }
 
-export function readMetadata(disk: Disk, directory: string): PartitionMetadata {
-  const bytes = readFile(disk, `${directory}/${METADATA_FILE}`);
+export function readPartitionMetadataFile(disk: Disk, directory: string): PartitionMetadata {
+  const bytes = readFile(disk, `${directory}/${PARTITION_METADATA_FILE}`);
   const [, id, topic] = FORMAT.exec(utf8Decode(bytes ?? NOTHING)) ?? [];
   return { topicId: id === undefined ? undefined : uuid(id), topic };
 }
 
 /** The topic id of the directory. Undefined if the metadata is missing or damaged. */
 export const readTopicId = (disk: Disk, directory: string): Uuid | undefined =>
-  readMetadata(disk, directory).topicId;
+  readPartitionMetadataFile(disk, directory).topicId;
 
 /**
  * Writes `partition.metadata` into a new directory. After a crash an incomplete file counts as
  * missing.
  */
 export function writeTopicId(disk: Disk, directory: string, topicId: Uuid, topic?: string): void {
-  writeFile(disk, `${directory}/${METADATA_FILE}`, encodeMetadata(topicId, topic));
+  writeFile(
+    disk,
+    `${directory}/${PARTITION_METADATA_FILE}`,
+    encodePartitionMetadataFile(topicId, topic),
+  );
 }
 
 /** Replaces existing metadata. Durable on return. */
-export function replaceMetadataNow(
+export function replacePartitionMetadataFile(
   disk: Disk,
   directory: string,
   metadata: { readonly topicId: Uuid; readonly topic: string },
 ): void {
   const { topicId, topic } = metadata;
-  replaceFileNow(disk, `${directory}/${METADATA_FILE}`, encodeMetadata(topicId, topic));
+  replaceFileDurablyBlocking(
+    disk,
+    `${directory}/${PARTITION_METADATA_FILE}`,
+    encodePartitionMetadataFile(topicId, topic),
+  );
 }
 
 /** Encodes `partition.metadata`. Pass `topic` only if the directory name does not contain it. */
-export const encodeMetadata = (topicId: Uuid, topic: string | undefined): Uint8Array =>
+export const encodePartitionMetadataFile = (topicId: Uuid, topic: string | undefined): Uint8Array =>
   utf8Encode(`version: 0\ntopic_id: ${topicId}${topic === undefined ? '' : `\ntopic: ${topic}\n`}`);
 
 const NOTHING = new Uint8Array(0);

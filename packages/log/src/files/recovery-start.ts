@@ -17,11 +17,11 @@ import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { overwrite } from './checkpoint-file.ts';
+import { overwriteFileAndKeepOpen } from './checkpoint-file.ts';
 import { RECOVERY_SUFFIX, TEMPORARY_SUFFIX, offsetFileName } from './file-names.ts';
 import type { EpochEntry } from './leader-epoch-cache.ts';
-import { YIELD_STEP, readHintSteps } from './steps.ts';
-import type { Steps } from './steps.ts';
+import { YIELD_STEP, readRebuildableFileSteps } from './steps.ts';
+import type { DiskIoSteps } from './steps.ts';
 
 const VERSION = 1;
 const CRC_AT = 2;
@@ -29,7 +29,7 @@ const BODY_AT = 6;
 const FIXED_BYTES = 64;
 const EPOCH_BYTES = 12;
 
-export interface RecoveryStart {
+export interface CrashRecoveryStartPoint {
   /** The offset from which crash recovery can start reading the log. */
   readonly offset: Offset;
   /** The base offset of the segment in which crash recovery starts reading. */
@@ -44,13 +44,13 @@ export interface RecoveryStart {
 }
 
 /** The leader epoch of the last batch that a `.recovery` file covers. */
-export const lastEpochOf = ({ epochs }: RecoveryStart): LeaderEpoch =>
+export const recoveryStartLeaderEpoch = ({ epochs }: CrashRecoveryStartPoint): LeaderEpoch =>
   epochs.at(-1)?.epoch ?? NO_LEADER_EPOCH;
 
 /**
  * Encodes a `.recovery` file. Copies the indexes, because they may grow before the file is written.
  */
-export function encodeRecoveryStart(start: RecoveryStart, crc32c: Crc32c): Uint8Array {
+export function encodeRecoveryStart(start: CrashRecoveryStartPoint, crc32c: Crc32c): Uint8Array {
   const { baseOffset, position, epochs, offsetIndex, timeIndex } = start;
   const bytes = FIXED_BYTES + epochs.length * EPOCH_BYTES + offsetIndex.length + timeIndex.length;
   const writer = new ByteWriter(bytes);
@@ -67,7 +67,7 @@ export function decodeRecoveryStart(
   offset: Offset,
   bytes: Uint8Array,
   crc32c: Crc32c,
-): RecoveryStart | undefined {
+): CrashRecoveryStartPoint | undefined {
   try {
     const reader = new ByteReader(bytes);
     if (reader.int16() !== VERSION) return undefined;
@@ -95,7 +95,7 @@ export interface RecoveryStartsDeps {
 }
 
 /** The `.recovery` files of one log: points from which crash recovery can start reading. */
-export class RecoveryStarts {
+export class CrashRecoveryStartFiles {
   readonly #directory: string;
   readonly #deps: RecoveryStartsDeps;
   /** The offsets of the existing files, ascending. */
@@ -117,13 +117,13 @@ export class RecoveryStarts {
    * error is only logged, because recovery then just reads more. Resolves with the size of the
    * file.
    */
-  async write(start: RecoveryStart, isCurrent: () => boolean): Promise<number> {
+  async write(start: CrashRecoveryStartPoint, isCurrent: () => boolean): Promise<number> {
     const { disk, crc32c, logger } = this.#deps;
     const path = this.#path(start.offset);
     const aside = `${this.#directory}/recovery${TEMPORARY_SUFFIX}`;
     const bytes = encodeRecoveryStart(start, crc32c);
     try {
-      const file = overwrite(disk, aside, bytes);
+      const file = overwriteFileAndKeepOpen(disk, aside, bytes);
       try {
         await file.datasync();
       } finally {
@@ -185,10 +185,10 @@ export class RecoveryStarts {
   }
 
   /** Reads the latest valid `.recovery` file at or below `recoveryPoint`, if there is one. */
-  *load(recoveryPoint: Offset): Steps<RecoveryStart | undefined> {
+  *load(recoveryPoint: Offset): DiskIoSteps<CrashRecoveryStartPoint | undefined> {
     const { disk, crc32c, logger } = this.#deps;
     for (const at of this.#offsets.filter((each) => each <= recoveryPoint).toReversed()) {
-      const bytes = yield* readHintSteps(disk, this.#path(at));
+      const bytes = yield* readRebuildableFileSteps(disk, this.#path(at));
       const start = bytes === undefined ? undefined : decodeRecoveryStart(at, bytes, crc32c);
       yield YIELD_STEP;
       if (start !== undefined) return start;

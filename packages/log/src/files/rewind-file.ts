@@ -11,15 +11,19 @@ import type { Disk } from '@relevo/base/ports';
 import { decodeCheckpoint, encodeCheckpoint, readFileIfReadable } from './checkpoint-file.ts';
 import { REWIND_FILE } from './file-names.ts';
 
-export interface RewindProgress {
+export interface LogRewindProgress {
   readonly obeyedEpoch: number;
   readonly isEmptying?: boolean;
   readonly filler?: Uint8Array | undefined;
 }
 
-export const NO_REWIND: RewindProgress = { obeyedEpoch: -1 };
+export const NO_LOG_REWIND: LogRewindProgress = { obeyedEpoch: -1 };
 
-export const encodeRewind = ({ obeyedEpoch, isEmptying, filler }: RewindProgress): Uint8Array =>
+export const encodeLogRewindFile = ({
+  obeyedEpoch,
+  isEmptying,
+  filler,
+}: LogRewindProgress): Uint8Array =>
   encodeCheckpoint([
     `obeyed ${obeyedEpoch}`,
     ...(isEmptying === true ? ['emptying'] : []),
@@ -27,7 +31,7 @@ export const encodeRewind = ({ obeyedEpoch, isEmptying, filler }: RewindProgress
   ]);
 
 /** Reads the file that tracks deliberate removals of committed records. A damaged file is treated as empty. */
-export function readRewind(disk: Disk, directory: string): RewindProgress {
+export function readLogRewindFile(disk: Disk, directory: string): LogRewindProgress {
   const bytes = readFileIfReadable(disk, `${directory}/${REWIND_FILE}`);
   const lines = ((bytes && decodeCheckpoint(bytes)) ?? []).map((line) => line.split(' '));
   const fields = new Map(lines.map(([name, ...values]) => [name, values.map(Number)]));

@@ -1,19 +1,19 @@
 /**
  * Lets the same disk code, such as log recovery, run either synchronously or asynchronously. The
- * code is a generator that yields each read or sync as a `Step`, which the caller executes.
+ * code is a generator that yields each read or sync as a `DiskIoStep`, which the caller executes.
  */
 import type { Disk, DiskFile } from '@relevo/base/ports';
-import { isDiskError, isUnreadable } from './log-error.ts';
+import { isDiskError, isUnreadableDiskError } from './log-error.ts';
 import { syncFileNow } from './checkpoint-file.ts';
 
-export interface Step {
+export interface DiskIoStep {
   /** Whether the step is cheaper to run blocking than on a disk thread. */
   readonly isShort: boolean;
   now(): void;
   later(): Promise<void>;
 }
 
-export type Steps<Result> = Generator<Step, Result, void>;
+export type DiskIoSteps<Result> = Generator<DiskIoStep, Result, void>;
 
 /** Decides when long work must yield to the event loop. */
 export interface YieldPolicy {
@@ -28,7 +28,7 @@ export interface YieldPolicy {
 export const NEVER_YIELD: YieldPolicy = { yieldIfDue: () => undefined };
 
 /** Runs all steps, blocking. */
-export function runNow<Result>(steps: Steps<Result>): Result {
+export function runStepsBlocking<Result>(steps: DiskIoSteps<Result>): Result {
   for (let next = steps.next(); ; next = steps.next()) {
     if (next.done === true) return next.value;
     next.value.now();
@@ -36,8 +36,8 @@ export function runNow<Result>(steps: Steps<Result>): Result {
 }
 
 /** Runs the steps asynchronously and calls `pace` between them. */
-export async function runInSlices<Result>(
-  steps: Steps<Result>,
+export async function runStepsInTimeSlices<Result>(
+  steps: DiskIoSteps<Result>,
   pace: YieldPolicy,
 ): Promise<Result> {
   let next = steps.next();
@@ -56,7 +56,7 @@ export async function runInSlices<Result>(
 }
 
 /** A step that does nothing, so that long computations can yield to the event loop. */
-export const YIELD_STEP: Step = {
+export const YIELD_STEP: DiskIoStep = {
   isShort: true,
   now: () => undefined,
   later: () => Promise.resolve(),
@@ -66,7 +66,10 @@ export const YIELD_STEP: Step = {
 export const SHORT_READ_BYTES = 16_384;
 
 /** Reads a whole file that can be rebuilt. Undefined if it is missing or unreadable. */
-export function* readHintSteps(disk: Disk, path: string): Steps<Uint8Array | undefined> {
+export function* readRebuildableFileSteps(
+  disk: Disk,
+  path: string,
+): DiskIoSteps<Uint8Array | undefined> {
   let file: DiskFile | undefined;
   try {
     file = disk.open(path, 'readOnly');
@@ -74,14 +77,14 @@ export function* readHintSteps(disk: Disk, path: string): Steps<Uint8Array | und
     yield read;
     return read.bytes;
   } catch (error) {
-    if (isUnreadable(error)) return undefined;
+    if (isUnreadableDiskError(error)) return undefined;
     throw error;
   } finally {
     file?.close();
   }
 }
 
-function readStep(file: DiskFile, length: number): Step & { bytes: Uint8Array } {
+function readStep(file: DiskFile, length: number): DiskIoStep & { bytes: Uint8Array } {
   const step = {
     isShort: length <= SHORT_READ_BYTES,
     bytes: new Uint8Array(0) as Uint8Array,
@@ -96,20 +99,20 @@ function readStep(file: DiskFile, length: number): Step & { bytes: Uint8Array } 
   return step;
 }
 
-export const syncStep = (file: DiskFile): Step => ({
+export const fsyncOpenFileStep = (file: DiskFile): DiskIoStep => ({
   isShort: false,
   now: () => file.datasyncNow(),
   later: () => file.datasync(),
 });
 
-export const syncDirectoryStep = (disk: Disk, directory: string): Step => ({
+export const syncDirectoryStep = (disk: Disk, directory: string): DiskIoStep => ({
   isShort: false,
   now: () => disk.syncDirectoryNow(directory),
   later: () => disk.syncDirectory(directory),
 });
 
 /** Syncs an existing file. Does nothing if there is none. */
-export const syncFileStep = (disk: Disk, path: string): Step => ({
+export const syncFileStep = (disk: Disk, path: string): DiskIoStep => ({
   isShort: false,
   now: () => syncFileNow(disk, path),
   later: () => syncFile(disk, path),

@@ -6,7 +6,7 @@
 import { DiskError } from '@relevo/base/ports';
 import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { SYNCED_SUFFIX, offsetFileName } from './file-names.ts';
+import { SYNCED_MARKER_FILE_SUFFIX, offsetFileName } from './file-names.ts';
 
 export class SyncedSegment {
   readonly #disk: Disk;
@@ -66,6 +66,6 @@ export class SyncedSegment {
   }
 
   #path(offset: Offset): string {
-    return `${this.#directory}/${offsetFileName(offset, SYNCED_SUFFIX)}`;
+    return `${this.#directory}/${offsetFileName(offset, SYNCED_MARKER_FILE_SUFFIX)}`;
   }
 }

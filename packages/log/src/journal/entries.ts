@@ -45,7 +45,7 @@ const KINDS = [undefined, 'journalBacked', 'release', 'append'] as const;
 const ENTRY_OVERHEAD = HEADER_BYTES + 1;
 const SECTOR_BYTES = 512;
 
-export interface LogKey {
+export interface JournalLogKey {
   /** The partition name, such as `orders-3`. */
   readonly name: string;
   readonly topic: string;
@@ -53,17 +53,21 @@ export interface LogKey {
   readonly topicId: Uuid;
 }
 
-export interface EncodedKey {
+export interface EncodedJournalLogKey {
   readonly bytes: Uint8Array;
   readonly crc: number;
 }
 
-export function encodeKey({ topicId, topic, partition }: LogKey): EncodedKey {
+export function encodeJournalLogKey({
+  topicId,
+  topic,
+  partition,
+}: JournalLogKey): EncodedJournalLogKey {
   const bytes = utf8Encode(`${topicId} ${topic} ${partition}`);
   return { bytes, crc: crcOf(bytes) };
 }
 
-export interface Entry {
+export interface JournalEntry {
   readonly kind: 'journalBacked' | 'release' | 'append';
   /** The base offset of the segment with the records. Only set in entries of kind `append`. */
   readonly segment?: Offset | undefined;
@@ -71,10 +75,14 @@ export interface Entry {
   readonly records: Uint8Array;
 }
 
-export const RELEASE: Entry = { kind: 'release', position: 0, records: new Uint8Array(0) };
+export const JOURNAL_RELEASE_ENTRY: JournalEntry = {
+  kind: 'release',
+  position: 0,
+  records: new Uint8Array(0),
+};
 
 /** Encodes the entries of one file. */
-export class EntryWriter {
+export class JournalEntryWriter {
   readonly #crc32c: Crc32c;
   #bytes: Uint8Array = new Uint8Array(0);
   #length = 0;
@@ -90,7 +98,7 @@ export class EntryWriter {
     return this.#length;
   }
 
-  add(key: EncodedKey, { kind, segment, position, records }: Entry): void {
+  add(key: EncodedJournalLogKey, { kind, segment, position, records }: JournalEntry): void {
     const at = this.#length;
     const keyEnd = at + HEADER_BYTES + key.bytes.length;
     const recordsAt = segment === undefined ? keyEnd : keyEnd + SEGMENT_BYTES;
@@ -129,7 +137,7 @@ export class EntryWriter {
 }
 
 /** A byte range of a journal file without a valid entry: torn by a power cut, or damaged. */
-export interface InvalidRange {
+export interface InvalidJournalRange {
   readonly isTorn: boolean;
   /**
    * Identifies the log whose journal entry was in this invalid byte range: the `crc32c` of its key
@@ -137,17 +145,21 @@ export interface InvalidRange {
    */
   readonly key: number | undefined;
   /** A best-effort decoding of the damaged journal entry. Any of its fields may be wrong. */
-  readonly remains?: { readonly log: LogKey; readonly entry: Entry } | undefined;
+  readonly remains?: { readonly log: JournalLogKey; readonly entry: JournalEntry } | undefined;
 }
 
-export interface EntryVisitor {
-  entry(key: LogKey, entry: Entry): void;
-  bad(place: InvalidRange): void;
+export interface JournalEntryVisitor {
+  entry(key: JournalLogKey, entry: JournalEntry): void;
+  bad(place: InvalidJournalRange): void;
 }
 
 /** Reads a journal file. The entries are views of it. */
-export function scanEntries(file: Uint8Array, crc32c: Crc32c, visitor: EntryVisitor): void {
-  const keys = new Map<string, LogKey | undefined>();
+export function scanJournalEntries(
+  file: Uint8Array,
+  crc32c: Crc32c,
+  visitor: JournalEntryVisitor,
+): void {
+  const keys = new Map<string, JournalLogKey | undefined>();
   for (let at = 0; at < file.length;) {
     const found = entryAt(file, at, crc32c);
     if (found !== undefined && !keys.has(found.key)) keys.set(found.key, decodeKey(found.key));
@@ -170,18 +182,18 @@ export function scanEntries(file: Uint8Array, crc32c: Crc32c, visitor: EntryVisi
 }
 
 /** The length of the whole, valid entries at the start of `piece`. */
-export function intactBytes(piece: Uint8Array, crc32c: Crc32c): number {
+export function intactJournalEntryBytes(piece: Uint8Array, crc32c: Crc32c): number {
   let at = 0;
   for (let found; (found = entryAt(piece, at, crc32c));) at = found.end;
   return at;
 }
 
 /** Reads the length field of the journal entry at the start of `piece`, without validating it. */
-export const declaredEntryBytes = (piece: Uint8Array): number => uint32At(piece, LENGTH_AT);
+export const declaredJournalEntryBytes = (piece: Uint8Array): number => uint32At(piece, LENGTH_AT);
 
 interface FoundEntry {
   readonly key: string;
-  readonly entry: Entry;
+  readonly entry: JournalEntry;
   readonly end: number;
 }
 
@@ -203,7 +215,7 @@ function entryAt(file: Uint8Array, at: number, crc32c?: Crc32c): FoundEntry | un
   return { key: utf8Decode(file.subarray(at + HEADER_BYTES, keyEnd)), entry, end };
 }
 
-function decodeKey(text: string): LogKey | undefined {
+function decodeKey(text: string): JournalLogKey | undefined {
   const match = /^([A-Za-z0-9_-]{22}) (\S+) (\d+)$/.exec(text);
   const [, id, topic, partition] = match ?? [];
   if (id === undefined || topic === undefined) return undefined;

@@ -7,12 +7,12 @@ import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import { isDiskError } from '../files/log-error.ts';
-import { RELEASE, encodeKey } from './entries.ts';
-import type { EncodedKey, Entry, LogKey } from './entries.ts';
+import { JOURNAL_RELEASE_ENTRY, encodeJournalLogKey } from './entries.ts';
+import type { EncodedJournalLogKey, JournalEntry, JournalLogKey } from './entries.ts';
 import type { JournalFile } from './journal-file.ts';
 import type { JournalFiles } from './journal-files.ts';
-import type { AppendEnd, FoundLog } from './journal-reader.ts';
-import type { EntriesEnd } from './journal-round.ts';
+import type { JournaledAppendEnd, LogFoundInJournal } from './journal-reader.ts';
+import type { JournalEntriesEnd } from './journal-round.ts';
 
 /** The journal's bookkeeping for all logs. A `JournalAccount` tracks the journal entries of one log. */
 export interface JournalAccounts {
@@ -23,30 +23,30 @@ export interface JournalAccounts {
 }
 
 export class JournalAccount {
-  readonly log: LogKey;
+  readonly log: JournalLogKey;
   /** Roughly how many seconds ago the log last wrote to the journal. */
   idleSteps = 0;
   /**
    * The buffered appends that could not be written when the log was closed. They are replayed when
    * it is opened again.
    */
-  unwrittenAppends: Entry | undefined;
+  unwrittenAppends: JournalEntry | undefined;
   readonly #files: JournalFiles;
   readonly #accounts: JournalAccounts;
-  #key: EncodedKey | undefined;
+  #key: EncodedJournalLogKey | undefined;
   /** The number of the oldest journal file with records that this log has not synced to its own files yet. */
   #neededFrom = Infinity;
   #neededAfterFlush = Infinity;
   #lastFile = 0;
   #entries = 0;
-  #lastAppend: AppendEnd | undefined;
+  #lastAppend: JournaledAppendEnd | undefined;
   /**
    * The journal files that the next `sync` must cover, each with the byte position at which this
    * log's entries end.
    */
-  #unsynced: EntriesEnd[] = [];
+  #unsynced: JournalEntriesEnd[] = [];
 
-  constructor(log: LogKey, files: JournalFiles, accounts: JournalAccounts) {
+  constructor(log: JournalLogKey, files: JournalFiles, accounts: JournalAccounts) {
     this.log = log;
     this.#files = files;
     this.#accounts = accounts;
@@ -62,8 +62,8 @@ export class JournalAccount {
   get lastFile(): number {
     return this.#lastFile;
   }
-  /** Where this log's entries end in each journal file. A `JournalRound` may have synced them already. */
-  get unsynced(): readonly EntriesEnd[] {
+  /** Where this log's entries end in each journal file. A `JournalSyncRound` may have synced them already. */
+  get unsynced(): readonly JournalEntriesEnd[] {
     return this.#unsynced;
   }
   get acceptsAppends(): boolean {
@@ -73,12 +73,12 @@ export class JournalAccount {
     return this.#lastFile >= this.#files.oldestNumber;
   }
   /** The segment and byte position at which the log's last append in the journal ends, if there is one. */
-  get lastAppend(): AppendEnd | undefined {
+  get lastAppend(): JournaledAppendEnd | undefined {
     return this.isLive ? this.#lastAppend : undefined;
   }
 
   /** Initialises this log's journal state from the entries found at start-up. */
-  adopt({ neededFrom, lastFile, lastAppend }: FoundLog): void {
+  adopt({ neededFrom, lastFile, lastAppend }: LogFoundInJournal): void {
     this.#neededFrom = neededFrom;
     this.#lastFile = lastFile;
     this.#lastAppend = lastAppend;
@@ -200,7 +200,7 @@ export class JournalAccount {
     this.flushed();
     if (!this.isLive) return undefined;
     const file = this.#files.active();
-    file.append((this.#key ??= encodeKey(this.log)), RELEASE);
+    file.append((this.#key ??= encodeJournalLogKey(this.log)), JOURNAL_RELEASE_ENTRY);
     return file;
   }
 
@@ -211,7 +211,7 @@ export class JournalAccount {
     byName.set(this.log.name, this);
   }
 
-  #add(entry: Entry, writesNow: boolean = entry.kind === 'journalBacked'): JournalFile {
+  #add(entry: JournalEntry, writesNow: boolean = entry.kind === 'journalBacked'): JournalFile {
     const file = this.#files.active();
     if (this.#lastFile !== file.number) this.#register();
     this.watch();
@@ -222,7 +222,7 @@ export class JournalAccount {
     const { segment, position, records } = entry;
     this.#lastAppend =
       segment === undefined ? undefined : { segment, end: position + records.length };
-    file.append((this.#key ??= encodeKey(this.log)), entry);
+    file.append((this.#key ??= encodeJournalLogKey(this.log)), entry);
     if (writesNow) file.write();
     this.idleSteps = 0;
     this.#neededFrom = Math.min(this.#neededFrom, file.number);

@@ -17,7 +17,7 @@ const SMALL_BYTES = 48 * 2 ** 10;
  */
 const SHARED_BYTES_MAX = 256 * 2 ** 10;
 
-export class JournalChoice {
+export class JournalUsePolicy {
   readonly #allLogs: WriteCount;
   #allBytesBefore: number;
   #bytes = 0;

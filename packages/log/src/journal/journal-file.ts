@@ -10,10 +10,10 @@ import { assert } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
-import { parentOf } from '../files/checkpoint-file.ts';
-import { GroupCommit } from '../files/group-commit.ts';
-import { EntryWriter } from './entries.ts';
-import type { EncodedKey, Entry } from './entries.ts';
+import { parentDirectoryOf } from '../files/checkpoint-file.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
+import { JournalEntryWriter } from './entries.ts';
+import type { EncodedJournalLogKey, JournalEntry } from './entries.ts';
 
 /** Buffered entries are written without waiting for a sync once they exceed this size. */
 const BUFFER_BYTES = 2 ** 20;
@@ -23,8 +23,8 @@ export class JournalFile {
   readonly path: string;
   readonly #disk: Disk;
   readonly #file: DiskFile;
-  readonly #entries: EntryWriter;
-  readonly #commit: GroupCommit = new GroupCommit(() => (this.#lastSync = this.#sync()));
+  readonly #entries: JournalEntryWriter;
+  readonly #commit: FsyncGroupCommit = new FsyncGroupCommit(() => (this.#lastSync = this.#sync()));
   #writtenBytes = 0;
   /** The bytes that the running sync is writing to the file, starting at position `#writtenBytes`. */
   #inFlight: Uint8Array | undefined;
@@ -44,7 +44,7 @@ export class JournalFile {
     this.number = number;
     this.path = path;
     this.#disk = disk;
-    this.#entries = new EntryWriter(crc32c);
+    this.#entries = new JournalEntryWriter(crc32c);
     this.#file = disk.open(path, 'create');
     // A power cut may have brought back an old file of this name.
     if (this.#file.size() > 0) this.#file.truncate(0);
@@ -61,7 +61,7 @@ export class JournalFile {
   }
 
   /** Adds an entry to the buffer, and writes the buffer if it is full. Throws a DiskError. */
-  append(key: EncodedKey, entry: Entry): void {
+  append(key: EncodedJournalLogKey, entry: JournalEntry): void {
     assert(this.#failure === undefined, 'a failed journal file gets no entries');
     this.#entries.add(key, entry);
     if (this.#entries.length > BUFFER_BYTES) this.write();
@@ -95,7 +95,7 @@ export class JournalFile {
     this.#check(bytes);
     try {
       this.#file.datasyncNow();
-      if (this.#syncedBytes === 0) this.#disk.syncDirectoryNow(parentOf(this.path));
+      if (this.#syncedBytes === 0) this.#disk.syncDirectoryNow(parentDirectoryOf(this.path));
     } catch (error) {
       this.#failed(error, this.#syncedBytes);
       throw error;
@@ -121,7 +121,10 @@ export class JournalFile {
     try {
       await (this.#syncedBytes > 0
         ? this.#file.datasync()
-        : Promise.all([this.#file.datasync(), this.#disk.syncDirectory(parentOf(this.path))]));
+        : Promise.all([
+            this.#file.datasync(),
+            this.#disk.syncDirectory(parentDirectoryOf(this.path)),
+          ]));
     } catch (error) {
       this.#failed(error, this.#syncedBytes);
     }

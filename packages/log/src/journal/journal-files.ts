@@ -5,11 +5,11 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
-import { GroupCommit } from '../files/group-commit.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
 import { JournalFile } from './journal-file.ts';
-import type { StoredFile } from './journal-reader.ts';
+import type { StoredJournalFile } from './journal-reader.ts';
 import { JournalScrub } from './journal-scrub.ts';
-import { RetainedFiles } from './retained-files.ts';
+import { RetainedJournalFiles } from './retained-files.ts';
 import type { OfflineLog } from './retained-files.ts';
 
 /**
@@ -39,12 +39,12 @@ export class JournalFiles {
    * The files that get no more entries, oldest first. A file stays here until its deletion is
    * durable.
    */
-  readonly #sealed: StoredFile[];
-  readonly #trimming: GroupCommit = new GroupCommit(() => this.#trim());
+  readonly #sealed: StoredJournalFile[];
+  readonly #trimming: FsyncGroupCommit = new FsyncGroupCommit(() => this.#trim());
   /** A pending request to shrink the journal files numbered below `below` to the entries of `offline` logs. */
   #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
   readonly #scrub: JournalScrub;
-  #retained: RetainedFiles | undefined;
+  #retained: RetainedJournalFiles | undefined;
   /**
    * The total size of the journal files that are no longer written to. Files that are kept only for
    * offline logs do not count.
@@ -56,7 +56,7 @@ export class JournalFiles {
   #acceptsAppends = false;
   #retiredBelow = 0;
 
-  constructor(found: readonly StoredFile[], deps: JournalFilesDeps) {
+  constructor(found: readonly StoredJournalFile[], deps: JournalFilesDeps) {
     this.#deps = deps;
     this.#scrub = new JournalScrub(deps.disk, deps.crc32c);
     this.#sealed = [...found];
@@ -122,7 +122,7 @@ export class JournalFiles {
     this.retire();
   }
 
-  #isShort(stored: StoredFile): boolean {
+  #isShort(stored: StoredJournalFile): boolean {
     let file: DiskFile | undefined;
     try {
       file = this.#deps.disk.open(stored.path, 'readOnly');
@@ -206,7 +206,7 @@ export class JournalFiles {
   async #compact(offline: readonly OfflineLog[], below: number): Promise<void> {
     const { disk, crc32c } = this.#deps;
     if (this.#retained?.isFor(offline) !== true)
-      this.#retained = new RetainedFiles(offline, disk, crc32c);
+      this.#retained = new RetainedJournalFiles(offline, disk, crc32c);
     const retained = this.#retained;
     for (const file of this.#sealed.filter(({ number }) => number < below)) {
       const { number, path } = file;

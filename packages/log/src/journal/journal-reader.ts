@@ -3,14 +3,14 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, DirectoryEntry, Disk, DiskFile, Logger } from '@relevo/base/ports';
-import { BATCH_OVERHEAD, nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { BATCH_OVERHEAD, nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
 import { readFile } from '../files/checkpoint-file.ts';
 import type { DirectoryNames } from '../files/directory-names.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
-import { encodeKey, scanEntries } from './entries.ts';
-import type { InvalidRange, Entry, LogKey } from './entries.ts';
-import { isUnreadable } from '../files/log-error.ts';
+import { encodeJournalLogKey, scanJournalEntries } from './entries.ts';
+import type { InvalidJournalRange, JournalEntry, JournalLogKey } from './entries.ts';
+import { isUnreadableDiskError } from '../files/log-error.ts';
 
 const FILE_NAME = /^(?:journal|young-logs)\.([1-9]\d{0,14})$/;
 
@@ -20,21 +20,21 @@ export function journalNumber(name: string): number | undefined {
   return number === undefined ? undefined : Number(number);
 }
 
-export interface StoredFile {
+export interface StoredJournalFile {
   readonly number: number;
   readonly path: string;
   readonly sizeBytes: number;
 }
 
-export interface AppendEnd {
+export interface JournaledAppendEnd {
   readonly segment: Offset;
   /** The byte position in the segment at which the append ends. */
   readonly end: number;
 }
 
-export interface FoundLog extends LogKey {
+export interface LogFoundInJournal extends JournalLogKey {
   /** The entries to replay, in the order of the log. */
-  entries: Entry[];
+  entries: JournalEntry[];
   /** Whether the log has no directory, so that its journal entries are its whole content. */
   isJournalBacked: boolean;
   /** Whether the whole log was copied into a single, synced entry of a new journal file at start-up. */
@@ -46,13 +46,13 @@ export interface FoundLog extends LogKey {
    * lost to corruption. If a segment file is shorter than such a position, the log has lost
    * records.
    */
-  gaps: AppendEnd[];
+  gaps: JournaledAppendEnd[];
   /** Whether some of this log's journal entries may be missing, after a power cut or disk damage. */
   mayLack: boolean;
   /** The number of the oldest journal file that has entries to replay for this log. */
   neededFrom: number;
   lastFile: number;
-  lastAppend: AppendEnd | undefined;
+  lastAppend: JournaledAppendEnd | undefined;
 }
 
 export interface ReaderDeps {
@@ -78,7 +78,7 @@ export function readJournal(
     try {
       reader.read(number, path, readFile(disk, path) ?? new Uint8Array(0));
     } catch (error) {
-      if (!isUnreadable(error)) throw error;
+      if (!isUnreadableDiskError(error)) throw error;
       logger?.error('could not read the journal', { path, why: error.message });
       reader.read(number, path, undefined);
     }
@@ -101,15 +101,15 @@ export function readJournal(
 function endsBefore(
   disk: Disk,
   directory: string,
-  { topicId }: LogKey,
-  { segment, end }: AppendEnd,
+  { topicId }: JournalLogKey,
+  { segment, end }: JournaledAppendEnd,
 ): boolean {
   let file: DiskFile | undefined;
   try {
     file = disk.open(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`, 'readOnly');
     return file.size() < end && readTopicId(disk, directory) === topicId;
   } catch (error) {
-    if (isUnreadable(error)) return false;
+    if (isUnreadableDiskError(error)) return false;
     throw error;
   } finally {
     file?.close();
@@ -117,12 +117,12 @@ function endsBefore(
 }
 
 export class JournalReader {
-  readonly files: StoredFile[] = [];
+  readonly files: StoredJournalFile[] = [];
   /**
    * The logs that appear in the journal, by partition name. This includes logs with nothing to
    * replay, because a `release` entry has cancelled all their entries.
    */
-  readonly logs: Map<string, FoundLog> = new Map();
+  readonly logs: Map<string, LogFoundInJournal> = new Map();
   readonly #crc32c: Crc32c;
   readonly #logger: Logger | undefined;
   /** Whether the journal has a half-written entry, as a power cut leaves behind. */
@@ -145,7 +145,7 @@ export class JournalReader {
   read(number: number, path: string, bytes: Uint8Array | undefined): void {
     this.files.push({ number, path, sizeBytes: bytes?.length ?? 0 });
     if (bytes === undefined) return this.#bad({ isTorn: false, key: undefined }, path);
-    scanEntries(bytes, this.#crc32c, {
+    scanJournalEntries(bytes, this.#crc32c, {
       entry: (key, entry) => this.#entry(key, entry, number),
       bad: (place) => {
         this.#bad(place, path);
@@ -158,7 +158,7 @@ export class JournalReader {
    * Whether the journal may have lost synced records of the log. That is possible even if no entry
    * of the log was found, because its only entry may be the damaged one.
    */
-  mayLack(key: LogKey): boolean {
+  mayLack(key: JournalLogKey): boolean {
     const log = this.logs.get(key.name);
     if (log?.topicId === key.topicId && log.isJournalBacked) return log.mayLack;
     if (log?.topicId === key.topicId && log.mayLack) return true;
@@ -175,12 +175,14 @@ export class JournalReader {
     if (log?.isJournalBacked === false) log.isDamaged = false;
   }
 
-  #mayBeAffected(key: LogKey): boolean {
+  #mayBeAffected(key: JournalLogKey): boolean {
     const damaged = this.#damaged;
-    return damaged.size > 0 && (damaged.has(undefined) || damaged.has(encodeKey(key).crc));
+    return (
+      damaged.size > 0 && (damaged.has(undefined) || damaged.has(encodeJournalLogKey(key).crc))
+    );
   }
 
-  #entry(key: LogKey, entry: Entry, file: number): void {
+  #entry(key: JournalLogKey, entry: JournalEntry, file: number): void {
     const { kind, segment, position, records } = entry;
     let log = this.logs.get(key.name);
     if (kind === 'release') {
@@ -220,10 +222,10 @@ export class JournalReader {
       segment !== undefined &&
       !this.#isTorn &&
       this.#mayBeAffected(key) &&
-      (last?.segment !== segment || endOf(last) < position)
+      (last?.segment !== segment || journalEntryEndPosition(last) < position)
     )
       log.gaps.push({ segment, end: position });
-    if (isJournalBacked && position > endOf(last)) {
+    if (isJournalBacked && position > journalEntryEndPosition(last)) {
       // This entry starts beyond the end of the log's previous entry, so entries are missing. After
       // a power cut (`#isTorn`) that is expected for unsynced entries. Otherwise it is damage.
       log.mayLack = true;
@@ -236,7 +238,7 @@ export class JournalReader {
    * 200 of a segment, this adds an empty entry at byte 200. Lost records are detected as a gap
    * before an entry, so the loss of a log's last entry would otherwise go unnoticed.
    */
-  #handleCorruptEntry({ isTorn, remains }: InvalidRange, file: number): void {
+  #handleCorruptEntry({ isTorn, remains }: InvalidJournalRange, file: number): void {
     if (isTorn || remains === undefined) return;
     const { log: key, entry } = remains;
     const { kind, segment = -1 } = entry;
@@ -251,15 +253,20 @@ export class JournalReader {
     const last = known?.entries.at(-1);
     const isSameLog = (known?.topicId ?? key.topicId) === key.topicId && this.#mayBeAffected(key);
     const isLater =
-      last === undefined || (segment - (last.segment ?? 0) || entry.position - endOf(last)) >= 0;
+      last === undefined ||
+      (segment - (last.segment ?? 0) || entry.position - journalEntryEndPosition(last)) >= 0;
     if (isSameLog && isLater)
-      this.#entry(key, { ...entry, position: endOf(entry), records: new Uint8Array(0) }, file);
+      this.#entry(
+        key,
+        { ...entry, position: journalEntryEndPosition(entry), records: new Uint8Array(0) },
+        file,
+      );
   }
 
-  #bad({ isTorn, key }: InvalidRange, path: string): void {
+  #bad({ isTorn, key }: InvalidJournalRange, path: string): void {
     for (const log of this.logs.values()) {
       if (log.neededFrom === Infinity) continue;
-      if (key !== undefined && encodeKey(log).crc !== key) continue;
+      if (key !== undefined && encodeJournalLogKey(log).crc !== key) continue;
       if (isTorn) log.mayLack = true;
       else log.isDamaged = log.isJournalBacked;
     }
@@ -273,21 +280,21 @@ export class JournalReader {
   }
 }
 
-export const endOf = (entry: Entry | undefined): number =>
+export const journalEntryEndPosition = (entry: JournalEntry | undefined): number =>
   entry === undefined ? 0 : entry.position + entry.records.length;
 
 /** The offset after the last batch in the log's last journal entry, or 0 if there is none. CRCs are not checked. */
-export function endOffsetOf({ entries }: FoundLog): number {
+export function journaledLogEndOffset({ entries }: LogFoundInJournal): number {
   const records = entries.at(-1)?.records ?? new Uint8Array(0);
   let end = 0;
   for (let at = 0; at + BATCH_OVERHEAD <= records.length;) {
     end = nextOffsetAt(records, at);
-    at += Math.max(BATCH_OVERHEAD, sizeInBytesAt(records, at));
+    at += Math.max(BATCH_OVERHEAD, batchSizeAt(records, at));
   }
   return end;
 }
 
-function release(log: FoundLog): void {
+function release(log: LogFoundInJournal): void {
   log.entries = [];
   log.gaps = [];
   log.neededFrom = Infinity;
@@ -298,11 +305,11 @@ function release(log: FoundLog): void {
  * Appends `entry` to a log's journal entries. Any data that earlier entries have at or after its
  * segment and byte position is removed first.
  */
-function replaceFrom(entries: Entry[], entry: Entry): void {
+function replaceFrom(entries: JournalEntry[], entry: JournalEntry): void {
   const { segment = 0, position } = entry;
   for (let last = entries.at(-1); last !== undefined; last = entries.at(-1)) {
     const order = (last.segment ?? 0) - segment;
-    if (order < 0 || (order === 0 && endOf(last) <= position)) break;
+    if (order < 0 || (order === 0 && journalEntryEndPosition(last) <= position)) break;
     entries.pop();
     if (order === 0 && last.position < position)
       entries.push({ ...last, records: last.records.subarray(0, position - last.position) });

@@ -2,7 +2,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { JournalFile } from './journal-file.ts';
 
 /** The byte position in a journal file at which a log's entries end. */
-export interface EntriesEnd {
+export interface JournalEntriesEnd {
   readonly file: JournalFile;
   end: number;
 }
@@ -12,12 +12,12 @@ interface Member {
 }
 
 /** One sync of the journal that makes the appends of many logs durable. See `PartitionLog.joinRound`. */
-export class JournalRound {
+export class JournalSyncRound {
   readonly #members: Member[] = [];
   /** How many bytes of each journal file must become durable. There are two files after a roll. */
   readonly #ends = new Map<JournalFile, number>();
 
-  add(member: Member, entries: readonly EntriesEnd[]): void {
+  add(member: Member, entries: readonly JournalEntriesEnd[]): void {
     this.#members.push(member);
     for (const { file, end } of entries)
       this.#ends.set(file, Math.max(end, this.#ends.get(file) ?? 0));

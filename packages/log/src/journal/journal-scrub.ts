@@ -5,7 +5,7 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { intactBytes, declaredEntryBytes } from './entries.ts';
+import { intactJournalEntryBytes, declaredJournalEntryBytes } from './entries.ts';
 import type { JournalFile } from './journal-file.ts';
 
 /** How many bytes of the journal are verified per second. A full file takes about four minutes. */
@@ -49,10 +49,10 @@ export class JournalScrub {
     const file = this.#disk.open(path, 'readOnly');
     try {
       let piece = await file.read(from, Math.min(leftBytes, PIECE_BYTES));
-      const firstBytes = declaredEntryBytes(piece);
+      const firstBytes = declaredJournalEntryBytes(piece);
       if (firstBytes > piece.length && firstBytes <= leftBytes)
         piece = await file.read(from, firstBytes);
-      return intactBytes(piece, this.#crc32c);
+      return intactJournalEntryBytes(piece, this.#crc32c);
     } finally {
       file.close();
     }

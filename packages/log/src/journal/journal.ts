@@ -6,14 +6,18 @@ import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { LogError } from '../files/log-error.ts';
-import type { Steps } from '../files/steps.ts';
-import type { LogKey } from './entries.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
+import type { JournalLogKey } from './entries.ts';
 import { JournalAccount } from './journal-account.ts';
 import type { JournalAccounts } from './journal-account.ts';
 import type { JournalFile } from './journal-file.ts';
 import { JournalFiles } from './journal-files.ts';
-import type { FoundLog, JournalReader, ReaderDeps } from './journal-reader.ts';
-import { completeSegments, recordsOf, replay } from './replay.ts';
+import type { LogFoundInJournal, JournalReader, ReaderDeps } from './journal-reader.ts';
+import {
+  writeJournalEntriesToSegments,
+  recordsOfJournalEntries,
+  replayJournaledLog,
+} from './replay.ts';
 import { WriteBufferPool } from './write-buffer-pool.ts';
 import { JournalBackedFile, JournalBackedMemory } from './journal-backed-file.ts';
 
@@ -36,7 +40,7 @@ export class Journal {
   readonly writeBuffers: WriteBufferPool;
   readonly #deps: JournalDeps;
   readonly #accounts: JournalAccounts = { byName: new Map(), watched: new Set() };
-  readonly #found: Map<string, FoundLog> = new Map();
+  readonly #found: Map<string, LogFoundInJournal> = new Map();
 
   /**
    * `bytesMax` limits the size of one journal file, and the total size of the new logs that exist
@@ -59,7 +63,7 @@ export class Journal {
   }
 
   /** The logs that had entries in the journal at startup, and have not replayed them yet. */
-  get found(): ReadonlyMap<string, FoundLog> {
+  get found(): ReadonlyMap<string, LogFoundInJournal> {
     return this.#found;
   }
 
@@ -72,7 +76,7 @@ export class Journal {
     return log?.isJournalBacked === true ? log.topicId : undefined;
   }
 
-  accountOf(key: LogKey): JournalAccount {
+  accountOf(key: JournalLogKey): JournalAccount {
     const known = this.#accounts.byName.get(key.name);
     if (known?.log.topicId === key.topicId) return known;
     return new JournalAccount(key, this.files, this.#accounts);
@@ -109,12 +113,12 @@ export class Journal {
    * throws a DiskError, the old journal files remain valid.
    */
   rewriteJournalBacked(): void {
-    const copies = new Map<FoundLog, Uint8Array>();
+    const copies = new Map<LogFoundInJournal, Uint8Array>();
     const files = new Set<JournalFile>();
     let bytes = 0;
     for (const log of this.#found.values()) {
       if (!log.isJournalBacked || log.isDamaged) continue;
-      const records = recordsOf(log.entries);
+      const records = recordsOfJournalEntries(log.entries);
       if (records.length === 0) continue;
       bytes += records.length;
       if (!this.journalBackedMemory.hasRoomFor(bytes)) break;
@@ -148,10 +152,13 @@ export class Journal {
    * Writes the journaled records of a log that is not open to its own files. Throws a DiskError, or
    * a LogError if the log is damaged.
    */
-  *replay(name: string): Steps<void> {
+  *replay(name: string): DiskIoSteps<void> {
     const account = this.#accounts.byName.get(name);
     if (account?.unwrittenAppends !== undefined) {
-      yield* completeSegments({ ...account.log, entries: [account.unwrittenAppends] }, this.#deps);
+      yield* writeJournalEntriesToSegments(
+        { ...account.log, entries: [account.unwrittenAppends] },
+        this.#deps,
+      );
       account.unwrittenAppends = undefined;
     }
     const log = this.#found.get(name);
@@ -169,7 +176,7 @@ export class Journal {
     // which ignores such entries once the directory exists.
     log.isRewritten = false;
     account?.watch();
-    yield* replay(log, this.#deps);
+    yield* replayJournaledLog(log, this.#deps);
     if (this.#found.delete(name)) this.#accounts.byName.get(name)?.releaseLater();
   }
 
@@ -178,13 +185,13 @@ export class Journal {
    * in the journal to its segment files. A disk error is only logged, so that the replica can still
    * be rebuilt from the leader.
    */
-  *salvage(name: string): Steps<void> {
+  *salvage(name: string): DiskIoSteps<void> {
     const account = this.#accounts.byName.get(name);
     if (account === undefined) return;
     const { log, unwrittenAppends: leftOver } = account;
     const entries = leftOver === undefined ? (this.#found.get(name)?.entries ?? []) : [leftOver];
     try {
-      yield* completeSegments({ ...log, entries }, this.#deps);
+      yield* writeJournalEntriesToSegments({ ...log, entries }, this.#deps);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       const facts = { log: name, why: error.message };

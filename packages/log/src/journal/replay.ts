@@ -8,17 +8,17 @@ import { writeFile } from '../files/checkpoint-file.ts';
 import type { DirectoryNames } from '../files/directory-names.ts';
 import {
   LOG_SUFFIX,
-  METADATA_FILE,
+  PARTITION_METADATA_FILE,
   TEMPORARY_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
 import { topicNameToStore } from '../files/partition-directory.ts';
-import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
-import { YIELD_STEP, syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
-import type { Entry, LogKey } from './entries.ts';
-import { endOf } from './journal-reader.ts';
-import type { FoundLog } from './journal-reader.ts';
+import { encodePartitionMetadataFile, readTopicId } from '../files/partition-metadata.ts';
+import { YIELD_STEP, syncDirectoryStep, syncFileStep, fsyncOpenFileStep } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
+import type { JournalEntry, JournalLogKey } from './entries.ts';
+import { journalEntryEndPosition } from './journal-reader.ts';
+import type { LogFoundInJournal } from './journal-reader.ts';
 
 /**
  * Replay reads and writes journal entries together if they are adjacent in their segment, up to
@@ -32,24 +32,28 @@ interface Target {
   readonly names: DirectoryNames;
 }
 
-export const replay = (log: FoundLog, target: Target): Steps<void> =>
-  log.isJournalBacked ? makeDirectory(log, target) : completeSegments(log, target);
+export const replayJournaledLog = (log: LogFoundInJournal, target: Target): DiskIoSteps<void> =>
+  log.isJournalBacked ? makeDirectory(log, target) : writeJournalEntriesToSegments(log, target);
 
-export const recordsOf = (entries: readonly Entry[]): Uint8Array =>
+export const recordsOfJournalEntries = (entries: readonly JournalEntry[]): Uint8Array =>
   concatBytes(entries.map(({ records }) => records));
 
-function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<void> {
+function* makeDirectory(log: LogFoundInJournal, { disk, root, names }: Target): DiskIoSteps<void> {
   const name = names.claim(log);
   const directory = `${root}/${name}`;
   if (!disk.exists(directory)) {
     const aside = directory + TEMPORARY_SUFFIX;
-    const metadata = `${aside}/${METADATA_FILE}`;
+    const metadata = `${aside}/${PARTITION_METADATA_FILE}`;
     const segment = `${aside}/${offsetFileName(0, LOG_SUFFIX)}`;
     disk.removeTree(aside);
     try {
       disk.makeDirectory(aside);
-      writeFile(disk, metadata, encodeMetadata(log.topicId, topicNameToStore(name, log.topic)));
-      writeFile(disk, segment, recordsOf(log.entries));
+      writeFile(
+        disk,
+        metadata,
+        encodePartitionMetadataFile(log.topicId, topicNameToStore(name, log.topic)),
+      );
+      writeFile(disk, segment, recordsOfJournalEntries(log.entries));
       yield syncFileStep(disk, metadata);
       yield syncFileStep(disk, segment);
       yield syncDirectoryStep(disk, aside);
@@ -67,10 +71,10 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
  * Writes a log's journal entries to its segment files, and syncs them. Skips missing segments: log
  * recovery decides later whether they were deleted on purpose or lost.
  */
-export function* completeSegments(
-  log: LogKey & Pick<FoundLog, 'entries'>,
+export function* writeJournalEntriesToSegments(
+  log: JournalLogKey & Pick<LogFoundInJournal, 'entries'>,
   { disk, root, names }: Target,
-): Steps<void> {
+): DiskIoSteps<void> {
   const directory = `${root}/${names.of(log)}`;
   if (log.entries.length === 0) return;
   if ((readTopicId(disk, directory) ?? log.topicId) !== log.topicId) return;
@@ -85,7 +89,7 @@ export function* completeSegments(
         fillIn(file, run);
         yield YIELD_STEP;
       }
-      yield syncStep(file);
+      yield fsyncOpenFileStep(file);
     } finally {
       file.close();
     }
@@ -95,17 +99,22 @@ export function* completeSegments(
 interface Run {
   readonly position: number;
   end: number;
-  readonly entries: Entry[];
+  readonly entries: JournalEntry[];
 }
 
-function runsOf(entries: readonly Entry[]): Run[] {
+function runsOf(entries: readonly JournalEntry[]): Run[] {
   const runs: Run[] = [];
   for (const entry of entries) {
     const run = runs.at(-1);
     if (run?.end === entry.position && run.end - run.position < RUN_BYTES) {
       run.entries.push(entry);
-      run.end = endOf(entry);
-    } else runs.push({ position: entry.position, end: endOf(entry), entries: [entry] });
+      run.end = journalEntryEndPosition(entry);
+    } else
+      runs.push({
+        position: entry.position,
+        end: journalEntryEndPosition(entry),
+        entries: [entry],
+      });
   }
   return runs;
 }
@@ -119,7 +128,7 @@ function runsOf(entries: readonly Entry[]): Run[] {
 function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   const stored = new Uint8Array(end - position);
   const storedEnd = position + file.readSync(stored, position);
-  const fits = ({ position: from, records }: Entry): boolean => {
+  const fits = ({ position: from, records }: JournalEntry): boolean => {
     const length = Math.min(records.length, storedEnd - from);
     const present = stored.subarray(from - position);
     for (let at = equalWords(present, records, length); at < length; at++) {
@@ -128,7 +137,8 @@ function fillIn(file: DiskFile, { position, end, entries }: Run): void {
     }
     return true;
   };
-  for (const run of runsOf(entries.filter(fits))) file.write(recordsOf(run.entries), run.position);
+  for (const run of runsOf(entries.filter(fits)))
+    file.write(recordsOfJournalEntries(run.entries), run.position);
 }
 
 /** The length in bytes of the common prefix of two arrays, rounded down to a multiple of four. */

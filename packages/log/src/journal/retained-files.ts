@@ -8,20 +8,20 @@
  * tell recovery to ignore the obsolete entries, are kept as well.
  */
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { parentOf, readFile, replaceFileDurably } from '../files/checkpoint-file.ts';
-import { EntryWriter, encodeKey, scanEntries } from './entries.ts';
-import type { LogKey } from './entries.ts';
-import type { StoredFile } from './journal-reader.ts';
+import { parentDirectoryOf, readFile, replaceFileDurably } from '../files/checkpoint-file.ts';
+import { JournalEntryWriter, encodeJournalLogKey, scanJournalEntries } from './entries.ts';
+import type { JournalLogKey } from './entries.ts';
+import type { StoredJournalFile } from './journal-reader.ts';
 
 export interface OfflineLog {
-  readonly log: LogKey;
+  readonly log: JournalLogKey;
   /** The number of the last journal file with an entry of the log. */
   readonly lastFile: number;
 }
 
 const NOTHING = new Uint8Array(0);
 
-export class RetainedFiles {
+export class RetainedJournalFiles {
   /** The number of the last journal file that was rewritten to contain only what offline logs need. */
   compactedTo = 0;
   readonly #disk: Disk;
@@ -52,14 +52,14 @@ export class RetainedFiles {
    * file first, once no online log needs the file. `isOwn` is true if this process wrote the file.
    * Returns the new size, or 0 if the file was deleted. Can be retried after a DiskError.
    */
-  async compact({ number, path }: StoredFile, isOwn: boolean): Promise<number> {
+  async compact({ number, path }: StoredJournalFile, isOwn: boolean): Promise<number> {
     const disk = this.#disk;
     const hasNothing = isOwn && number > this.#lastFile && this.#unreleased.size === 0;
     const bytes = hasNothing ? NOTHING : (readFile(disk, path) ?? NOTHING);
     const { kept, unreleased } = this.#select(bytes, number);
     if (kept.length === 0) {
       disk.remove(path);
-      await disk.syncDirectory(parentOf(path));
+      await disk.syncDirectory(parentDirectoryOf(path));
     } else if (kept !== bytes) await replaceFileDurably(disk, path, kept);
     this.#unreleased = unreleased;
     this.compactedTo = number;
@@ -67,18 +67,18 @@ export class RetainedFiles {
   }
 
   #select(bytes: Uint8Array, number: number): { kept: Uint8Array; unreleased: Set<string> } {
-    const writer = new EntryWriter(this.#crc32c);
+    const writer = new JournalEntryWriter(this.#crc32c);
     const unreleased = new Set(this.#unreleased);
     // A damaged journal file may have to be kept unchanged (`stays`). It then still has obsolete
     // entries, and `unreleased` collects the logs that they belong to. The later entries that
     // cancel them must be kept too, or a restart would replay the obsolete ones.
     const whole = { stays: false, unreleased: new Set(unreleased) };
-    scanEntries(bytes, this.#crc32c, {
+    scanJournalEntries(bytes, this.#crc32c, {
       entry: (log, entry) => {
         const id = idOf(log);
         const isOffline = this.#offline.has(id);
         if (isOffline || (entry.kind === 'release' && unreleased.delete(id)))
-          writer.add(encodeKey(log), entry);
+          writer.add(encodeJournalLogKey(log), entry);
         if (!isOffline) whole.unreleased.add(id);
       },
       bad: ({ isTorn, remains }) => {
@@ -95,4 +95,4 @@ export class RetainedFiles {
   }
 }
 
-const idOf = ({ topicId, name }: LogKey): string => `${topicId} ${name}`;
+const idOf = ({ topicId, name }: JournalLogKey): string => `${topicId} ${name}`;

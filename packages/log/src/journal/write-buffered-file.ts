@@ -6,7 +6,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { DiskFile } from '@relevo/base/ports';
-import { writeOffLoop } from '../files/checkpoint-file.ts';
+import { writeFileOffEventLoop } from '../files/checkpoint-file.ts';
 import type { WriteBuffer, WriteBufferPool } from './write-buffer-pool.ts';
 
 const TAIL_BYTES_MAX = 256 * 2 ** 10;
@@ -66,7 +66,7 @@ export class WriteBufferedFile implements DiskFile, WriteBuffer {
   async writeBufferedOffLoop(): Promise<void> {
     const length = this.#length;
     if (length === 0) return;
-    await writeOffLoop(this.#file, this.#buffer.subarray(0, length), this.#from);
+    await writeFileOffEventLoop(this.#file, this.#buffer.subarray(0, length), this.#from);
     assert(
       this.#length === length || !this.hasBufferedAppends,
       'a tail does not change while it is written',

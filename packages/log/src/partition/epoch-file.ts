@@ -11,7 +11,7 @@ import {
   replaceFileDurably,
 } from '../files/checkpoint-file.ts';
 import { EPOCH_FILE } from '../files/file-names.ts';
-import { GroupCommit } from '../files/group-commit.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
 import type { LogHealth } from '../segment/log-health.ts';
@@ -21,7 +21,7 @@ export class EpochFile {
   readonly #path: string;
   readonly #epochs: LeaderEpochCache;
   readonly #health: LogHealth;
-  readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
+  readonly #commit: FsyncGroupCommit = new FsyncGroupCommit(() => this.#write());
   /**
    * The `version` that the leader epoch cache had when it was last written to this file. A cache
    * that was just read from the file has version 0.

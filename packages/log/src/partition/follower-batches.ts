@@ -70,7 +70,7 @@ function headerAt(bytes: Uint8Array, at: number, crc32c: Crc32c): BatchHeader {
  * whether the active segment has room, so append each group before asking for the next. A group has
  * at least one batch, even if that batch does not fit.
  */
-export function* segmentRuns(
+export function* splitBatchesBySegment(
   batches: Uint8Array,
   headers: readonly BatchHeader[],
   fits: (bytes: number, lastOffset: Offset) => boolean,

@@ -4,10 +4,10 @@ import { BatchError } from '@relevo/record/batch-error';
 import {
   ATTRIBUTES_AT,
   CONTROL_BIT,
-  patchBatch,
+  patchBaseOffsetAndEpoch,
   patchLogAppendTime,
   readBatchHeader,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { int16At } from '@relevo/record/ints';
@@ -44,7 +44,7 @@ export const recordLimitsOf = (
  * Prepares a producer's batch for the log: sets base offset, leader epoch and, if the topic uses
  * it, the log append time in place. Throws a LogError: `oldLeaderEpoch`, `tooLarge`, `badBatch`.
  */
-export function prepareBatch(
+export function prepareBatchForLeaderAppend(
   batch: Uint8Array,
   place: Place,
   nowMs: number,
@@ -63,13 +63,13 @@ export function prepareBatch(
   }
   try {
     readBatchHeader(batch);
-    if (sizeInBytesAt(batch) !== batch.length) {
+    if (batchSizeAt(batch) !== batch.length) {
       throw new BatchError(
         'BAD_LENGTH',
-        `its length field says ${sizeInBytesAt(batch)} bytes, but it has ${batch.length}`,
+        `its length field says ${batchSizeAt(batch)} bytes, but it has ${batch.length}`,
       );
     }
-    patchBatch(batch, 0, place);
+    patchBaseOffsetAndEpoch(batch, 0, place);
     if (config.timestampType === 'LogAppendTime') patchLogAppendTime(batch, 0, nowMs, crc32c);
     return readBatchHeader(batch);
   } catch (error) {

@@ -1,5 +1,5 @@
 /**
- * The range of offsets that a log holds. Everybody reads it through `LogView`. A component that
+ * The range of offsets that a log holds. Everybody reads it through `LogSharedStateView`. A component that
  * changes it gets only its own methods:
  *
  *     SegmentWriter    advanceEnd

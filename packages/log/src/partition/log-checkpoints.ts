@@ -7,10 +7,10 @@
 import type { Offset } from '@relevo/base/ids';
 import { OFFSET_INDEX_SUFFIX } from '../files/file-names.ts';
 import { isDiskError, lacksDescriptors } from '../files/log-error.ts';
-import type { ClosingFiles, LogCheckpoint } from '../segment/log-types.ts';
+import type { FilesSavedOnLogClose, LogCheckpoint } from '../segment/log-types.ts';
 import { safeSnapshotOffset } from '../recovery/recovery.ts';
-import { runNow } from '../files/steps.ts';
-import type { LogView } from './log-parts.ts';
+import { runStepsBlocking } from '../files/steps.ts';
+import type { LogSharedStateView } from './log-parts.ts';
 import { hasSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
@@ -25,14 +25,14 @@ const START_SHARE = 1 / 8;
 const SMALL_SEGMENT_BYTES = 64 * 2 ** 10;
 
 export class LogCheckpoints {
-  readonly #log: LogView;
+  readonly #log: LogSharedStateView;
   /** The partition's high watermark, as far as this log has been told. */
   #highWatermark: Offset = ZERO;
   /** The segment and byte position that were last chosen as a starting point for crash recovery. */
   #start: { readonly baseOffset: Offset; readonly position: number } | undefined;
   #isWritingStart = false;
 
-  constructor(log: LogView) {
+  constructor(log: LogSharedStateView) {
     this.#log = log;
   }
 
@@ -91,7 +91,7 @@ export class LogCheckpoints {
   }
 
   /** For closing the log: syncs it, and writes its indexes, producer snapshot and leader epochs. Throws a LogError. */
-  async writeAll(writes: ClosingFiles): Promise<void> {
+  async writeAll(writes: FilesSavedOnLogClose): Promise<void> {
     const { segments, health, durability, commit, epochFile } = this.#log;
     const segment = segments.active;
     const isLeftToRecovery = writes === 'none' || (writes === 'needed' && this.#isScannedAnyway());
@@ -148,7 +148,7 @@ export class LogCheckpoints {
   /** Loads the producer state for the end of a log that was truncated. Blocking. */
   reloadProducers(): void {
     const { snapshots, producers, segments, endOffset } = this.#log;
-    runNow(snapshots.load(producers, segments.first, segments.all, endOffset));
+    runStepsBlocking(snapshots.load(producers, segments.first, segments.all, endOffset));
     this.dropAbortedBelow(segments.first.baseOffset);
   }
 

@@ -3,22 +3,27 @@ import { defined } from '@relevo/base/assert';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
-import type { RewindProgress } from '../files/rewind-file.ts';
+import type { LogRewindProgress } from '../files/rewind-file.ts';
 import type { CompactionGaps } from '../files/gaps.ts';
-import { Durability } from '../segment/durability.ts';
+import { LogDurability } from '../segment/durability.ts';
 import type { DurabilityDeps } from '../segment/durability.ts';
 import { EpochFile } from './epoch-file.ts';
 import { LogBounds } from './log-bounds.ts';
-import { GapsFile } from '../compaction/gaps-file.ts';
-import { GroupCommit } from '../files/group-commit.ts';
+import { CompactionGapsFile } from '../compaction/gaps-file.ts';
+import { FsyncGroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError, isDiskError, diskFullError, isShortage } from '../files/log-error.ts';
-import { JournalChoice } from '../journal/journal-choice.ts';
-import type { JournalRound } from '../journal/journal-round.ts';
+import {
+  LogError,
+  isDiskError,
+  diskFullError,
+  isSpaceOrDescriptorShortage,
+} from '../files/log-error.ts';
+import { JournalUsePolicy } from '../journal/journal-choice.ts';
+import type { JournalSyncRound } from '../journal/journal-round.ts';
 import { LogFiles } from '../segment/log-files.ts';
 import { LogHealth } from '../segment/log-health.ts';
-import type { ReadHost } from '../segment/log-reads.ts';
+import type { LogReadHost } from '../segment/log-reads.ts';
 import type { ScrubHost } from '../segment/log-scrub.ts';
 import type { PartitionLogDeps, PartitionLogOptions } from '../segment/log-types.ts';
 import type { ProducerSnapshots } from '../producers/producer-snapshots.ts';
@@ -29,18 +34,18 @@ import type { RecoveredLog } from '../recovery/recovery.ts';
 import { SegmentList } from '../segment/segment-list.ts';
 import type { Segment } from '../segment/segment.ts';
 import { SyncedSegment } from '../files/synced-segment.ts';
-import { replaceFileNow } from '../files/checkpoint-file.ts';
-import { EPOCH_FILE, METADATA_FILE } from '../files/file-names.ts';
-import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
-import type { RecoveryStarts } from '../files/recovery-start.ts';
+import { replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
+import { EPOCH_FILE, PARTITION_METADATA_FILE } from '../files/file-names.ts';
+import { encodePartitionMetadataFile, readTopicId } from '../files/partition-metadata.ts';
+import type { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 
 /**
  * What the components of a log get of its shared state: they can assign no field. `PartitionLog`
  * alone sets `config` and `syncWatcher`, and `LogBounds` owns the offsets and the generation.
  */
-export type LogView = Readonly<Omit<LogParts, 'bounds'>>;
+export type LogSharedStateView = Readonly<Omit<LogSharedState, 'bounds'>>;
 
-export class LogParts implements DurabilityDeps {
+export class LogSharedState implements DurabilityDeps {
   config: LogConfig;
   /** A listener that is called after each successful sync of the log. */
   syncWatcher: { synced(): void } | undefined;
@@ -48,25 +53,25 @@ export class LogParts implements DurabilityDeps {
   readonly directory: string;
   readonly gaps: CompactionGaps;
   /** What `rewind-checkpoint` said when the log was opened. */
-  readonly foundRewind: RewindProgress;
+  readonly foundRewind: LogRewindProgress;
   readonly deps: PartitionLogDeps;
   readonly health: LogHealth;
   readonly segments: SegmentList;
   readonly epochs: LeaderEpochCache;
   readonly producers: ProducerState;
   readonly snapshots: ProducerSnapshots;
-  readonly starts: RecoveryStarts;
+  readonly starts: CrashRecoveryStartFiles;
   readonly recoveryPoint: RecoveryPoint;
   readonly syncedSegment: SyncedSegment;
-  readonly durability: Durability;
+  readonly durability: LogDurability;
   readonly files: LogFiles;
   readonly topicId: Uuid;
   readonly topic: string | undefined;
   // These fields are created lazily to save memory, because most logs of a large broker are idle.
   #recent: RecentWrites | undefined;
-  #journalChoice: JournalChoice | undefined;
-  #commit: GroupCommit | undefined;
-  #gapsFile: GapsFile | undefined;
+  #journalChoice: JournalUsePolicy | undefined;
+  #commit: FsyncGroupCommit | undefined;
+  #gapsFile: CompactionGapsFile | undefined;
   #epochFile: EpochFile | undefined;
 
   constructor(options: PartitionLogOptions, deps: PartitionLogDeps, recovered: RecoveredLog) {
@@ -90,7 +95,7 @@ export class LogParts implements DurabilityDeps {
     const endOffset = defined(recovered.segments.at(-1), 'the last segment').nextOffset;
     this.bounds = new LogBounds(Math.min(recovered.startOffset, endOffset) as Offset, endOffset);
     this.epochs.advanceStart(this.startOffset);
-    this.durability = new Durability(disk, directory, this.endOffset, this);
+    this.durability = new LogDurability(disk, directory, this.endOffset, this);
     this.segments = new SegmentList(recovered.segments, this);
     if (!recovered.hasNoFiles && !recovered.isDurable) this.durability.created();
     this.files = new LogFiles(this, !recovered.hasNoFiles, options.journalBacked);
@@ -138,17 +143,23 @@ export class LogParts implements DurabilityDeps {
     return (this.#recent ??= new RecentWrites(this.deps.writes ?? new WriteCount()));
   }
 
-  get journalChoice(): JournalChoice {
-    return (this.#journalChoice ??= new JournalChoice(this.deps.writes ?? new WriteCount()));
+  get journalChoice(): JournalUsePolicy {
+    return (this.#journalChoice ??= new JournalUsePolicy(this.deps.writes ?? new WriteCount()));
   }
 
-  get commit(): GroupCommit {
-    return (this.#commit ??= new GroupCommit(this.#sync.bind(this)));
+  get commit(): FsyncGroupCommit {
+    return (this.#commit ??= new FsyncGroupCommit(this.#sync.bind(this)));
   }
 
-  get gapsFile(): GapsFile {
+  get gapsFile(): CompactionGapsFile {
     const { deps, directory, gaps, files, health } = this;
-    return (this.#gapsFile ??= new GapsFile({ disk: deps.disk, directory, gaps, files, health }));
+    return (this.#gapsFile ??= new CompactionGapsFile({
+      disk: deps.disk,
+      directory,
+      gaps,
+      files,
+      health,
+    }));
   }
 
   get epochFile(): EpochFile {
@@ -211,7 +222,7 @@ export class LogParts implements DurabilityDeps {
     return !isSyncing && this.health.state === 'online' && this.durability.needsOnlyJournal;
   }
 
-  joinRound(round: JournalRound): boolean {
+  joinRound(round: JournalSyncRound): boolean {
     if (!this.mayJoinRound) return false;
     const { active, first } = this.segments;
     // The active segment's name is durable by now, but a sync that overlapped a compaction has not
@@ -230,7 +241,7 @@ export class LogParts implements DurabilityDeps {
     try {
       await this.durability.run(this.endOffset);
     } catch (error) {
-      if (isShortage(error)) throw error;
+      if (isSpaceOrDescriptorShortage(error)) throw error;
       throw this.health.fail('a sync failed', error, 'sync');
     }
     // Record on disk that the active segment exists. Otherwise, if its file were lost, recovery
@@ -250,7 +261,7 @@ export class LogParts implements DurabilityDeps {
    * Returns the view of this log that reads and scrubs (background checks for damage) use. When
    * they find damage, `onDamage` is called before the log's health state changes.
    */
-  readHost(onDamage: (segment: Segment) => void): ReadHost & ScrubHost {
+  readHost(onDamage: (segment: Segment) => void): LogReadHost & ScrubHost {
     const { directory, segments, recent, deps, health } = this;
     return {
       directory,
@@ -277,10 +288,10 @@ export class LogParts implements DurabilityDeps {
   /** Rewrites `partition.metadata` from memory if it is damaged or missing. */
   repairMetadata(): void {
     const { disk, logger } = this.deps;
-    const path = `${this.directory}/${METADATA_FILE}`;
+    const path = `${this.directory}/${PARTITION_METADATA_FILE}`;
     try {
       if (readTopicId(disk, this.directory) === this.topicId) return;
-      replaceFileNow(disk, path, encodeMetadata(this.topicId, this.topic));
+      replaceFileDurablyBlocking(disk, path, encodePartitionMetadataFile(this.topicId, this.topic));
       logger.warn('repaired a damaged file', { path });
     } catch (error) {
       this.#notRepaired(error);

@@ -9,8 +9,8 @@ import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import type { LogBounds } from './log-bounds.ts';
-import type { LogView } from './log-parts.ts';
-import { isDueBySizeOrStart, isDueToRoll, segmentsToDrop } from './retention.ts';
+import type { LogSharedStateView } from './log-parts.ts';
+import { isRetentionDueBySizeOrStart, isSegmentDueToRoll, segmentsToDrop } from './retention.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
@@ -21,14 +21,14 @@ const ZERO = 0 as Offset;
 type RetentionBounds = Pick<LogBounds, 'advanceStart'>;
 
 export class LogRetention {
-  readonly #log: LogView;
+  readonly #log: LogSharedStateView;
   readonly #bounds: RetentionBounds;
   readonly #checkpoints: LogCheckpoints;
   readonly #writer: SegmentWriter;
   #isWaiting = false;
 
   constructor(
-    log: LogView,
+    log: LogSharedStateView,
     bounds: RetentionBounds,
     checkpoints: LogCheckpoints,
     writer: SegmentWriter,
@@ -71,7 +71,7 @@ export class LogRetention {
         hold,
         isLocal: local !== undefined,
       };
-      if (isDueToRoll(log.segments.active, limits)) this.#roll();
+      if (isSegmentDueToRoll(log.segments.active, limits)) this.#roll();
       return segmentsToDrop(log.segments.all, limits);
     });
     if (count > 0) this.#dropOldest(count);
@@ -81,7 +81,7 @@ export class LogRetention {
   dueInMs(nowMs: number, local?: RetentionConfig): number {
     const { config, segments, startOffset, health, producers } = this.#log;
     const { retentionMs, retentionBytes } = local ?? config;
-    const isOver = isDueBySizeOrStart(segments.all, {
+    const isOver = isRetentionDueBySizeOrStart(segments.all, {
       config: { ...config, retentionBytes },
       nowMs,
       highWatermark: this.#log.endOffset,

@@ -10,15 +10,15 @@ import {
   BATCH_OVERHEAD,
   LAST_OFFSET_DELTA_AT,
   baseOffsetAt,
-  sizeInBytesAt,
+  batchSizeAt,
   writeCrc,
 } from '@relevo/record/batch-header';
 import { replaceFileDurably } from '../files/checkpoint-file.ts';
 import { REWIND_FILE } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import { encodeRewind } from '../files/rewind-file.ts';
-import type { RewindProgress } from '../files/rewind-file.ts';
-import type { LogView } from './log-parts.ts';
+import { encodeLogRewindFile } from '../files/rewind-file.ts';
+import type { LogRewindProgress } from '../files/rewind-file.ts';
+import type { LogSharedStateView } from './log-parts.ts';
 
 interface Owner {
   readonly acceptsLoss: boolean;
@@ -34,11 +34,11 @@ interface Owner {
 }
 
 export class LogRewind {
-  readonly #log: LogView;
+  readonly #log: LogSharedStateView;
   readonly #owner: Owner;
-  #stored: RewindProgress | undefined;
+  #stored: LogRewindProgress | undefined;
 
-  constructor(log: LogView, owner: Owner) {
+  constructor(log: LogSharedStateView, owner: Owner) {
     this.#log = log;
     this.#owner = owner;
   }
@@ -64,7 +64,8 @@ export class LogRewind {
     const batch = isInside ? await owner.read(offset, 1, log.endOffset, true) : undefined;
     const keepsNothing = batch ? baseOffsetAt(batch) < log.startOffset : offset <= log.startOffset;
     const isEmptying = keepsNothing || this.#progress.isEmptying === true;
-    const filler = batch && !isEmptying ? fillerUpTo(batch, offset, log.deps.crc32c) : undefined;
+    const filler =
+      batch && !isEmptying ? shortenGapFillerBatch(batch, offset, log.deps.crc32c) : undefined;
     // Before emptying the log, mark its journal entries as obsolete. Otherwise recovery after a
     // crash could replay the removed records into the new, empty segment.
     if (isEmptying) log.durability.releaseJournaledNow();
@@ -85,7 +86,7 @@ export class LogRewind {
     return this.#store({ obeyedEpoch });
   }
 
-  get #progress(): RewindProgress {
+  get #progress(): LogRewindProgress {
     return this.#stored ?? this.#log.foundRewind;
   }
 
@@ -104,7 +105,7 @@ export class LogRewind {
       this.#owner.appendAsFollower(filler, nowMs);
   }
 
-  async #store(progress: RewindProgress): Promise<void> {
+  async #store(progress: LogRewindProgress): Promise<void> {
     const { files, health, commit, deps, directory } = this.#log;
     health.assertOnline();
     await files.create('urgent');
@@ -116,7 +117,7 @@ export class LogRewind {
     await replaceFileDurably(
       deps.disk,
       `${directory}/${REWIND_FILE}`,
-      encodeRewind(progress),
+      encodeLogRewindFile(progress),
       isOnline,
     );
     health.assertOnline();
@@ -129,12 +130,12 @@ export class LogRewind {
  * begins with an empty batch for offsets 10 to 19 and `offset` is 15, returns one for 10 to 14.
  * Returns undefined if the first batch has records, or starts at or after `offset`.
  */
-export function fillerUpTo(
+export function shortenGapFillerBatch(
   batches: Uint8Array,
   offset: number,
   crc32c: Crc32c,
 ): Uint8Array | undefined {
-  if (batches.length === 0 || sizeInBytesAt(batches, 0) > BATCH_OVERHEAD) return undefined;
+  if (batches.length === 0 || batchSizeAt(batches, 0) > BATCH_OVERHEAD) return undefined;
   if (baseOffsetAt(batches) >= offset) return undefined;
   const filler = Uint8Array.from(batches.subarray(0, BATCH_OVERHEAD));
   setInt32(filler, LAST_OFFSET_DELTA_AT, offset - 1 - baseOffsetAt(filler));

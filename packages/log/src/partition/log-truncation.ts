@@ -3,10 +3,10 @@
  * `PartitionLog.truncateFullyAndStartAt`.
  */
 import type { Offset } from '@relevo/base/ids';
-import { isShortage } from '../files/log-error.ts';
-import { decodeSnapshot } from '../producers/producer-snapshot.ts';
+import { isSpaceOrDescriptorShortage } from '../files/log-error.ts';
+import { decodeProducerSnapshot } from '../producers/producer-snapshot.ts';
 import type { LogBounds } from './log-bounds.ts';
-import type { LogView } from './log-parts.ts';
+import type { LogSharedStateView } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogRepair } from '../repair/log-repair.ts';
@@ -17,14 +17,14 @@ const ZERO = 0 as Offset;
 type TruncationBounds = Pick<LogBounds, 'truncateTo' | 'restartAt' | 'nextGeneration'>;
 
 export class LogTruncation {
-  readonly #log: LogView;
+  readonly #log: LogSharedStateView;
   readonly #bounds: TruncationBounds;
   readonly #checkpoints: LogCheckpoints;
   readonly #compaction: LogCompaction;
   readonly #repair: LogRepair;
 
   constructor(
-    log: LogView,
+    log: LogSharedStateView,
     bounds: TruncationBounds,
     checkpoints: LogCheckpoints,
     compaction: LogCompaction,
@@ -62,7 +62,7 @@ export class LogTruncation {
       log.syncedSegment.truncatedTo(end);
       this.#removeFrom(end);
     } catch (error) {
-      if (isShortage(error)) throw error;
+      if (isSpaceOrDescriptorShortage(error)) throw error;
       throw log.health.fail('a truncation failed', error);
     }
     log.deps.logger.info('truncated', { directory: log.directory, from, to: log.endOffset });
@@ -86,7 +86,7 @@ export class LogTruncation {
       this.#checkpoints.emptied();
       log.segments.restartAt(offset);
     } catch (error) {
-      if (isShortage(error)) throw error;
+      if (isSpaceOrDescriptorShortage(error)) throw error;
       throw log.health.fail('could not empty the log', error);
     }
     this.#bounds.restartAt(offset);
@@ -94,7 +94,7 @@ export class LogTruncation {
     const known =
       producers === undefined || producers.length === 0
         ? []
-        : decodeSnapshot(producers, log.deps.crc32c);
+        : decodeProducerSnapshot(producers, log.deps.crc32c);
     if (known !== undefined && known.length > 0) {
       log.producers.restore(known);
       try {

@@ -8,8 +8,8 @@
  * fails and leaves the state of a file unknown, the log goes offline (L3). It must then be opened
  * again and recovered, or rebuilt from another replica.
  *
- * The owner of a log sees only this class. `LogParts` is the shared state, which the components
- * get as a read-only `LogView`. Through `LogBounds`, `SegmentWriter` moves the end forward,
+ * The owner of a log sees only this class. `LogSharedState` is the shared state, which the components
+ * get as a read-only `LogSharedStateView`. Through `LogBounds`, `SegmentWriter` moves the end forward,
  * `LogTruncation` moves it back, and `LogRetention` moves the start. `LogCheckpoints` moves the
  * recovery point.
  */
@@ -19,43 +19,46 @@ import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
 import type { JournalAccount } from '../journal/journal-account.ts';
-import type { JournalRound } from '../journal/journal-round.ts';
+import type { JournalSyncRound } from '../journal/journal-round.ts';
 import type { Segment } from '../segment/segment.ts';
-import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
-import { prepareBatch } from './leader-batch.ts';
+import { checkFollowerBatches, splitBatchesBySegment } from './follower-batches.ts';
+import { prepareBatchForLeaderAppend } from './leader-batch.ts';
 import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { cannotOpenError, isDiskError, type LogError } from '../files/log-error.ts';
+import { cannotOpenLogError, isDiskError, type LogError } from '../files/log-error.ts';
 import { LogCompaction } from '../compaction/log-compaction.ts';
 import { LogErasure } from '../compaction/log-erasure.ts';
 import type { LogState } from '../segment/log-health.ts';
 import { LogRepair } from '../repair/log-repair.ts';
 import { LogScrub } from '../segment/log-scrub.ts';
-import { appended } from '../segment/log-types.ts';
+import { appendedBatchResult } from '../segment/log-types.ts';
 import type {
   AppendResult,
-  Appended,
-  ClosingFiles,
+  AppendedBatchResult,
+  FilesSavedOnLogClose,
   LogCheckpoint,
   PartitionLogDeps,
   PartitionLogOptions,
   SegmentInfo,
 } from '../segment/log-types.ts';
-import { encodeSnapshot, snapshotBelow } from '../producers/producer-snapshot.ts';
-import { duplicateOf } from '../producers/producer-state.ts';
+import {
+  encodeProducerSnapshot,
+  producerSnapshotBelowOffset,
+} from '../producers/producer-snapshot.ts';
+import { duplicateAppendResult } from '../producers/producer-state.ts';
 import type { LogProducers } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
 import type { RecoveredLog, RecoveryDeps } from '../recovery/recovery.ts';
-import { QuietFiles } from './quiet-files.ts';
+import { IdleLogFiles } from './quiet-files.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
-import { runNow, syncStep } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
+import { runStepsBlocking, fsyncOpenFileStep } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
 import type { TimestampedOffset } from '../segment/time-lookup.ts';
 import type { TransactionState } from '../producers/transaction-state.ts';
-import { LogParts } from './log-parts.ts';
+import { LogSharedState } from './log-parts.ts';
 import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { LogReads } from '../segment/log-reads.ts';
-import type { LogReadOptions, ReadHost } from '../segment/log-reads.ts';
+import type { LogReadOptions, LogReadHost } from '../segment/log-reads.ts';
 import type { ScrubHost } from '../segment/log-scrub.ts';
 import { LogCheckpoints } from './log-checkpoints.ts';
 import { LogRetention } from './log-retention.ts';
@@ -85,11 +88,11 @@ export class PartitionLog {
    * records; see `RecoveryOptions.acceptsLoss`.
    */
   readonly acceptsLoss: boolean;
-  readonly #parts: LogParts;
+  readonly #parts: LogSharedState;
   readonly #writer: SegmentWriter;
   readonly #retention: LogRetention;
   readonly #checkpoints: LogCheckpoints;
-  readonly #quietFiles: QuietFiles;
+  readonly #quietFiles: IdleLogFiles;
   // These fields are created lazily, because most logs of a large broker are not read or compacted.
   #madeReads: LogReads | undefined;
   #madeRewrites: Rewrites | undefined;
@@ -100,28 +103,28 @@ export class PartitionLog {
    * or missing, `foreign` if the directory belongs to another topic, `offline` if the disk fails.
    */
   static open(options: PartitionLogOptions, deps: PartitionLogDeps): PartitionLog {
-    return runNow(PartitionLog.openSteps(options, deps));
+    return runStepsBlocking(PartitionLog.openSteps(options, deps));
   }
 
   /** Like `open`, but in steps, so that a long recovery need not block the event loop. */
   static *openSteps(
     options: PartitionLogOptions,
     deps: PartitionLogDeps & RecoveryDeps,
-  ): Steps<PartitionLog> {
+  ): DiskIoSteps<PartitionLog> {
     let recovered: RecoveredLog | undefined;
     try {
       recovered = yield* recoverLog(options, deps);
       if (deps.journal !== undefined)
         yield* settleJournal(deps.journal.account, recovered.segments);
-      return new PartitionLog(options, new LogParts(options, deps, recovered));
+      return new PartitionLog(options, new LogSharedState(options, deps, recovered));
     } catch (error) {
       recovered?.producers.release();
       if (isDiskError(error, 'FULL')) deps.space?.reportNoSpace(0);
-      throw error instanceof DiskError ? cannotOpenError(options.directory, error) : error;
+      throw error instanceof DiskError ? cannotOpenLogError(options.directory, error) : error;
     }
   }
 
-  private constructor(options: PartitionLogOptions, parts: LogParts) {
+  private constructor(options: PartitionLogOptions, parts: LogSharedState) {
     this.directory = options.directory;
     this.topicId = options.topicId;
     this.acceptsLoss = options.acceptsLoss === true;
@@ -131,7 +134,7 @@ export class PartitionLog {
     this.#checkpoints = new LogCheckpoints(parts);
     this.#writer = new SegmentWriter(parts, parts.bounds, this.#checkpoints);
     this.#retention = new LogRetention(parts, parts.bounds, this.#checkpoints, this.#writer);
-    this.#quietFiles = new QuietFiles(parts, this.#writer, this);
+    this.#quietFiles = new IdleLogFiles(parts, this.#writer, this);
     parts.syncWatcher = this.#quietFiles;
   }
 
@@ -159,7 +162,7 @@ export class PartitionLog {
     return (this.#madeRewrites ??= this.#makeRewrites());
   }
 
-  #readHost(): ReadHost & ScrubHost {
+  #readHost(): LogReadHost & ScrubHost {
     return this.#parts.readHost((segment) => this.repair.markDamaged(segment));
   }
 
@@ -301,7 +304,10 @@ export class PartitionLog {
    * replicas have the same state at the same offset, except for expired producers.
    */
   producerSnapshot(): Uint8Array {
-    return encodeSnapshot(this.#parts.producers.entriesBelow(Infinity), this.#parts.deps.crc32c);
+    return encodeProducerSnapshot(
+      this.#parts.producers.entriesBelow(Infinity),
+      this.#parts.deps.crc32c,
+    );
   }
 
   /**
@@ -309,7 +315,7 @@ export class PartitionLog {
    * because it lacks the earlier batches from which the state is built.
    */
   producersBelow(offset: Offset): Uint8Array {
-    return snapshotBelow(this.#parts.producers, offset, this.#parts.deps.crc32c);
+    return producerSnapshotBelowOffset(this.#parts.producers, offset, this.#parts.deps.crc32c);
   }
 
   /**
@@ -393,11 +399,17 @@ export class PartitionLog {
     this.#quietFiles.reopenNow();
     const { latestEpoch } = this;
     const place = { baseOffset: this.#parts.endOffset, leaderEpoch: epoch, latestEpoch, maxBytes };
-    const header = prepareBatch(batch, place, nowMs, this.#parts.config, this.#parts.deps.crc32c);
+    const header = prepareBatchForLeaderAppend(
+      batch,
+      place,
+      nowMs,
+      this.#parts.config,
+      this.#parts.deps.crc32c,
+    );
     const repeat = this.#parts.producers.check(header);
-    if (repeat !== undefined) return duplicateOf(repeat);
+    if (repeat !== undefined) return duplicateAppendResult(repeat);
     this.#writer.append(batch, [header], nowMs);
-    return appended(header.baseOffset, header.nextOffset, batch.length);
+    return appendedBatchResult(header.baseOffset, header.nextOffset, batch.length);
   }
 
   /**
@@ -410,7 +422,7 @@ export class PartitionLog {
     batches: Uint8Array,
     nowMs: number,
     leaderEpoch: LeaderEpoch = EPOCH_MAX,
-  ): Appended {
+  ): AppendedBatchResult {
     this.#parts.health.assertOnline();
     this.#quietFiles.reopenNow();
     const baseOffset = this.#parts.endOffset;
@@ -422,9 +434,9 @@ export class PartitionLog {
       this.#parts.segments.active.hasRoomFor(bytes, lastOffset, segmentBytes);
     if (headers.length === 1) this.#writer.append(batches, headers, nowMs);
     else
-      for (const run of segmentRuns(batches, headers, fits))
+      for (const run of splitBatchesBySegment(batches, headers, fits))
         this.#writer.append(run.bytes, run.headers, nowMs);
-    return appended(baseOffset, this.#parts.endOffset, batches.length);
+    return appendedBatchResult(baseOffset, this.#parts.endOffset, batches.length);
   }
 
   /** Starts the epoch of a new leader at the end of the log. Epochs never decrease. */
@@ -455,7 +467,7 @@ export class PartitionLog {
    * Has `round` raise `syncedEndOffset` to the current `logEndOffset`. Returns false if the log
    * needs `sync` instead. The log must not join another round before this one has ended.
    */
-  joinRound(round: JournalRound): boolean {
+  joinRound(round: JournalSyncRound): boolean {
     return this.#parts.joinRound(round);
   }
 
@@ -629,7 +641,7 @@ export class PartitionLog {
    * Syncs the log and closes its files. Returns whether that succeeded. `writes` selects which
    * index and snapshot files to save; with `none`, the shutdown must not be recorded as clean.
    */
-  async close(writes: ClosingFiles = 'all'): Promise<boolean> {
+  async close(writes: FilesSavedOnLogClose = 'all'): Promise<boolean> {
     const { segments, health, durability, commit, recoveryPoint, files } = this.#parts;
     this.#parts.producers.release();
     if (health.state !== 'online') {
@@ -681,14 +693,14 @@ export class PartitionLog {
  * over future appends. The entries are cancelled if they reach beyond the end of their segment.
  * They are also cancelled if the segment is not synced yet, but only after syncing it.
  */
-function* settleJournal(account: JournalAccount, segments: readonly Segment[]): Steps<void> {
+function* settleJournal(account: JournalAccount, segments: readonly Segment[]): DiskIoSteps<void> {
   const last = account.lastAppend;
   if (last === undefined) return;
   const segment = segments.find((each) => each.baseOffset === last.segment && each.sizeBytes > 0);
   // Whether some records are durable only in the journal. A broker start replays the journal first,
   // so this happens only if a log that went offline is reopened without a restart.
   const isNeeded = account.neededFrom < Infinity;
-  if (isNeeded && segment !== undefined) yield syncStep(segment.file());
+  if (isNeeded && segment !== undefined) yield fsyncOpenFileStep(segment.file());
   if (isNeeded || (segment?.sizeBytes ?? 0) < last.end)
     yield { isShort: false, now: () => account.releaseNow(), later: () => account.release() };
 }

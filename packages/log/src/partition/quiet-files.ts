@@ -16,28 +16,28 @@ import type { DiskFile } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { NEVER_YIELD, runInSlices } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
-import { scanSteps } from '../segment/batch-scan.ts';
+import { NEVER_YIELD, runStepsInTimeSlices } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
+import { scanBatchesSteps } from '../segment/batch-scan.ts';
 import { retriableReadError } from '../segment/log-health.ts';
-import { ReadFault } from '../segment/read-plan.ts';
+import { SegmentReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { LogView } from './log-parts.ts';
+import type { LogSharedStateView } from './log-parts.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
 interface QuietFilesOwner {
   readonly repair: { markDamaged(segment: Segment): void };
 }
 
-export class QuietFiles {
-  readonly #log: LogView;
+export class IdleLogFiles {
+  readonly #log: LogSharedStateView;
   readonly #writer: SegmentWriter;
   readonly #owner: QuietFilesOwner;
   #state: 'open' | 'closing' | 'closed' = 'open';
   #checking: Promise<void> | undefined;
   #segmentsBegun = 0;
 
-  constructor(log: LogView, writer: SegmentWriter, owner: QuietFilesOwner) {
+  constructor(log: LogSharedStateView, writer: SegmentWriter, owner: QuietFilesOwner) {
     this.#writer = writer;
     this.#log = log;
     this.#owner = owner;
@@ -78,7 +78,7 @@ export class QuietFiles {
   check(priority: Priority): Promise<void> {
     if (!this.needsCheck) return Promise.resolve();
     if (this.#checking === undefined) this.#segmentsBegun = 0;
-    const run = (): Promise<void> => runInSlices(this.#checkSteps(), NEVER_YIELD);
+    const run = (): Promise<void> => runStepsInTimeSlices(this.#checkSteps(), NEVER_YIELD);
     this.#checking ??= (this.#log.deps.newLogSlots?.runEagerly(run, priority) ?? run()).finally(
       () => (this.#checking = undefined),
     );
@@ -96,7 +96,7 @@ export class QuietFiles {
     this.#state = 'open';
   }
 
-  *#checkSteps(): Steps<void> {
+  *#checkSteps(): DiskIoSteps<void> {
     const log = this.#log;
     const { health, segments, directory } = log;
     const unchecked = [...segments.all];
@@ -121,7 +121,7 @@ export class QuietFiles {
   }
 
   /** Checks the size and the last few batches of a segment's file. Returns the error that it finds, if any. */
-  *#findDamage(segment: Segment): Steps<Error | undefined> {
+  *#findDamage(segment: Segment): DiskIoSteps<Error | undefined> {
     const { disk, crc32c } = this.#log.deps;
     const { baseOffset, nextOffset, sizeBytes: to, lastIndexedPosition: from, isActive } = segment;
     let file: DiskFile | undefined;
@@ -129,16 +129,19 @@ export class QuietFiles {
       file = disk.open(segment.path(LOG_SUFFIX), 'readOnly');
       const size = file.size();
       if (size < to)
-        return new ReadFault(`segment ${baseOffset} has ${size} of ${to} bytes`, false);
+        return new SegmentReadFault(`segment ${baseOffset} has ${size} of ${to} bytes`, false);
       let end = baseOffset;
-      const { error } = yield* scanSteps(
+      const { error } = yield* scanBatchesSteps(
         { file, from, to, ...(isActive && { crc32c }) },
         (header) => {
           end = header.nextOffset;
         },
       );
       if (error !== undefined || end === nextOffset) return error;
-      return new ReadFault(`segment ${baseOffset} ends at offset ${end}, not ${nextOffset}`, false);
+      return new SegmentReadFault(
+        `segment ${baseOffset} ends at offset ${end}, not ${nextOffset}`,
+        false,
+      );
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       if (error.lacksDescriptors) throw retriableReadError(error);
@@ -167,7 +170,7 @@ export class QuietFiles {
 }
 
 /** Synchronously runs the disk operations that a generator yields, and lets the generator catch their errors. */
-function runBlocking(steps: Steps<void>): void {
+function runBlocking(steps: DiskIoSteps<void>): void {
   for (let next = steps.next(); next.done !== true;) {
     try {
       next.value.now();

@@ -51,7 +51,7 @@ export interface RetentionHold {
  * Whether retention needs the active segment to be rolled. Only whole segments are deleted, and
  * never the active one.
  */
-export function isDueToRoll(active: Segment, limits: RetentionLimits): boolean {
+export function isSegmentDueToRoll(active: Segment, limits: RetentionLimits): boolean {
   const { config, highWatermark, localLogStartOffset } = limits;
   const { retentionBytes } = config;
   if (retentionBytes >= 0 && active.sizeBytes >= Math.max(retentionBytes, ROLLED_BYTES_MIN))
@@ -109,11 +109,15 @@ export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLi
 }
 
 /** Whether a segment must be rolled or deleted because of `retention.bytes` or the log start offset. */
-export function isDueBySizeOrStart(segments: readonly Segment[], limits: RetentionLimits): boolean {
+export function isRetentionDueBySizeOrStart(
+  segments: readonly Segment[],
+  limits: RetentionLimits,
+): boolean {
   const ageless = withoutAgeLimit(limits);
   const active = segments.at(-1);
   return (
-    segmentsDue(segments, ageless) > 0 || (active !== undefined && isDueToRoll(active, ageless))
+    segmentsDue(segments, ageless) > 0 ||
+    (active !== undefined && isSegmentDueToRoll(active, ageless))
   );
 }
 

@@ -13,11 +13,11 @@ import type { Segment } from '../segment/segment.ts';
 import type { WriteBufferOwner } from '../journal/write-buffered-file.ts';
 import { WriteBufferPool } from '../journal/write-buffer-pool.ts';
 import { JOURNAL_BACKED_LOG_BYTES } from '../journal/journal-backed-file.ts';
-import { storedIn } from '../producers/transaction-state.ts';
-import { markerOf } from '../segment/markers.ts';
+import { markerStoredInSegment } from '../producers/transaction-state.ts';
+import { decodeTransactionMarkerAt } from '../segment/markers.ts';
 import { ContiguousRecords } from './contiguous-records.ts';
 import type { LogBounds } from './log-bounds.ts';
-import type { LogView } from './log-parts.ts';
+import type { LogSharedStateView } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 
@@ -27,12 +27,12 @@ type WriterBounds = Pick<LogBounds, 'advanceEnd'>;
 
 export class SegmentWriter {
   readonly contiguous: ContiguousRecords = new ContiguousRecords();
-  readonly #log: LogView;
+  readonly #log: LogSharedStateView;
   readonly #bounds: WriterBounds;
   readonly #checkpoints: LogCheckpoints;
   #tailOwner: WriteBufferOwner | undefined;
 
-  constructor(log: LogView, bounds: WriterBounds, checkpoints: LogCheckpoints) {
+  constructor(log: LogSharedStateView, bounds: WriterBounds, checkpoints: LogCheckpoints) {
     this.#log = log;
     this.#bounds = bounds;
     this.#checkpoints = checkpoints;
@@ -76,7 +76,10 @@ export class SegmentWriter {
       // the new epoch.
       log.epochs.begin(header.partitionLeaderEpoch, log.endOffset);
       this.contiguous.note(header);
-      log.producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
+      log.producers.note(
+        header,
+        markerStoredInSegment(segment.baseOffset, decodeTransactionMarkerAt(header, bytes, at)),
+      );
       at += header.sizeInBytes;
       this.#bounds.advanceEnd(header.nextOffset);
     }
@@ -179,7 +182,7 @@ export class SegmentWriter {
   }
 }
 
-function tailOwnerOf(log: LogView): WriteBufferOwner {
+function tailOwnerOf(log: LogSharedStateView): WriteBufferOwner {
   const { journal } = log.deps;
   return {
     // `WriteBufferPool` limits the total memory of all logs' append buffers. Without a shared journal, only

@@ -7,12 +7,12 @@
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { ABORTED_ENTRY_BYTES, SegmentAbortedIndex } from './aborted-index.ts';
-import type { AbortedEntry, AbortedIndex } from './aborted-index.ts';
+import type { AbortedTransactionEntry, AbortedTransactionIndex } from './aborted-index.ts';
 import { readFileIfReadable, replaceFile } from '../files/checkpoint-file.ts';
 import { TRANSACTION_INDEX_SUFFIX, offsetFileName, fileOffsetsOf } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
-import { readHintSteps } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
+import { readRebuildableFileSteps } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
 
 /** What a producer snapshot records about one `.txnindex` file. */
 export interface ListedTransactionIndex {
@@ -30,7 +30,10 @@ interface AbortedFilesDeps {
   readonly logger: Logger;
 }
 
-export const listIndexes = ({ parts }: AbortedIndex, crc32c: Crc32c): ListedTransactionIndex[] =>
+export const listTransactionIndexes = (
+  { parts }: AbortedTransactionIndex,
+  crc32c: Crc32c,
+): ListedTransactionIndex[] =>
   parts.map((part) => {
     const { baseOffset, lastOffset, count } = part;
     return { baseOffset, lastOffset, count, crc: crc32c(part.encoded()) };
@@ -40,7 +43,7 @@ export const listIndexes = ({ parts }: AbortedIndex, crc32c: Crc32c): ListedTran
  * The entries of a `.txnindex` file that a producer snapshot lists. Undefined if the file is
  * missing, too short or damaged.
  */
-export function listedPart(
+export function listedAbortedIndexEntries(
   { baseOffset, count, crc }: ListedTransactionIndex,
   bytes: Uint8Array | undefined,
   crc32c: Crc32c,
@@ -59,7 +62,7 @@ export function listedPart(
 export function* readAbortedEntries(
   disk: Disk,
   directory: string,
-): Generator<AbortedEntry & { readonly file: string }> {
+): Generator<AbortedTransactionEntry & { readonly file: string }> {
   for (const base of fileOffsetsOf(disk, directory, TRANSACTION_INDEX_SUFFIX)) {
     const file = offsetFileName(base, TRANSACTION_INDEX_SUFFIX);
     const part = new SegmentAbortedIndex(base, readFileIfReadable(disk, `${directory}/${file}`));
@@ -87,13 +90,17 @@ export class TransactionIndexFiles {
   *read(
     listed: readonly ListedTransactionIndex[],
     neededFrom: number,
-  ): Steps<SegmentAbortedIndex[] | undefined> {
+  ): DiskIoSteps<SegmentAbortedIndex[] | undefined> {
     const { disk, crc32c, logger } = this.#deps;
     const parts: SegmentAbortedIndex[] = [];
     for (const index of listed) {
       if (index.lastOffset < neededFrom && !this.#bases.includes(index.baseOffset)) continue;
       const path = this.#path(index.baseOffset);
-      const part = listedPart(index, yield* readHintSteps(disk, path), crc32c);
+      const part = listedAbortedIndexEntries(
+        index,
+        yield* readRebuildableFileSteps(disk, path),
+        crc32c,
+      );
       if (part === undefined) {
         logger.warn('rebuilding a missing or damaged transaction index', { path });
         return undefined;
@@ -107,7 +114,7 @@ export class TransactionIndexFiles {
    * Writes the changed `.txnindex` files and returns their paths, for a sync. Skips them if the
    * disk is full.
    */
-  write(index: AbortedIndex): string[] {
+  write(index: AbortedTransactionIndex): string[] {
     this.removeUnused(index);
     const paths: string[] = [];
     for (const part of index.parts.filter(({ isSaved }) => !isSaved)) {
@@ -126,7 +133,7 @@ export class TransactionIndexFiles {
   }
 
   /** Deletes the `.txnindex` files of segments for which the index has no entries any more. */
-  removeUnused({ parts }: AbortedIndex): void {
+  removeUnused({ parts }: AbortedTransactionIndex): void {
     if (this.#bases.length === 0) return;
     const used = new Set(parts.map(({ baseOffset }) => baseOffset));
     for (const base of this.#bases) if (!used.has(base)) this.#deps.disk.remove(this.#path(base));

@@ -8,7 +8,7 @@
  * search can stop at the first entry whose `lastStableOffset` is beyond the wanted offsets.
  */
 import type { Offset } from '@relevo/base/ids';
-import { NONE_ABORTED } from '@relevo/record/batch-filter';
+import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { int64At, setInt64 } from '@relevo/record/ints';
 
@@ -18,7 +18,7 @@ const FIRST_AT = 10;
 const LAST_AT = 18;
 const STABLE_AT = 26;
 
-export interface AbortedEntry extends AbortedTransaction {
+export interface AbortedTransactionEntry extends AbortedTransaction {
   readonly lastStableOffset: number;
 }
 
@@ -53,7 +53,7 @@ export class SegmentAbortedIndex {
     return this.#bytes.subarray(0, this.#count * ABORTED_ENTRY_BYTES);
   }
 
-  entry(index: number): AbortedEntry {
+  entry(index: number): AbortedTransactionEntry {
     return {
       producerId: this.#field(index, PRODUCER_AT),
       firstOffset: this.#field(index, FIRST_AT),
@@ -74,7 +74,7 @@ export class SegmentAbortedIndex {
     return low;
   }
 
-  add(entry: AbortedEntry): void {
+  add(entry: AbortedTransactionEntry): void {
     const at = this.#count * ABORTED_ENTRY_BYTES;
     if (at === this.#bytes.length) {
       const larger = new Uint8Array(2 * at + ABORTED_ENTRY_BYTES);
@@ -94,7 +94,7 @@ export class SegmentAbortedIndex {
   }
 }
 
-export class AbortedIndex {
+export class AbortedTransactionIndex {
   #parts: SegmentAbortedIndex[] = [];
 
   /** The aborted transactions, in one part per segment, oldest first. No part is empty. */
@@ -107,7 +107,7 @@ export class AbortedIndex {
   }
 
   /** Adds an aborted transaction. `segment`: the base offset of the segment with the marker. */
-  add(entry: AbortedEntry, segment: Offset): void {
+  add(entry: AbortedTransactionEntry, segment: Offset): void {
     let part = this.#parts.at(-1);
     if (part === undefined || part.baseOffset < segment) {
       part = new SegmentAbortedIndex(segment);
@@ -119,7 +119,7 @@ export class AbortedIndex {
   /** The aborted transactions that overlap the offsets from `from` to `to - 1`. */
   between(from: number, to: number): readonly AbortedTransaction[] {
     const first = this.#parts.findLastIndex(({ lastOffset }) => lastOffset < from) + 1;
-    if (first === this.#parts.length || from >= to) return NONE_ABORTED;
+    if (first === this.#parts.length || from >= to) return NO_ABORTED_TRANSACTIONS;
     const found: AbortedTransaction[] = [];
     for (const part of this.#parts.slice(first)) {
       for (let index = part.ceiling(from); index < part.count; index++) {

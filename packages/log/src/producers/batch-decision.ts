@@ -87,12 +87,12 @@ export interface RestoreHistory {
   };
   /**
    * The first offset that was written after the topic was restored. Finding it needs the object
-   * store, so the caller sets it only after `decideBatch` has returned `needsRestoreOffset`.
+   * store, so the caller sets it only after `classifyProducerBatch` has returned `needsRestoreOffset`.
    */
   readonly offset?: number;
 }
 
-export type RefusalReason =
+export type BatchRefusalReason =
   | 'unissuedId'
   | 'oldEpoch'
   | 'repeatAcrossRestore'
@@ -103,7 +103,7 @@ export type RefusalReason =
   | 'oldRepeat'
   | 'gap';
 
-export type BatchDecision =
+export type BatchSequenceDecision =
   | { readonly kind: 'new' }
   /**
    * The batch is new, but its sequence number cannot be checked, for example because the producer's
@@ -112,26 +112,29 @@ export type BatchDecision =
    */
   | { readonly kind: 'resumed' }
   | { readonly kind: 'repeat'; readonly original: ProducerBatch }
-  | { readonly kind: 'refused'; readonly reason: RefusalReason }
+  | { readonly kind: 'refused'; readonly reason: BatchRefusalReason }
   /**
    * No decision yet: it depends on whether an earlier batch was written before the topic was
    * restored. The caller must look up `RestoreHistory.offset` in the object store, and call again.
    */
   | { readonly kind: 'needsRestoreOffset' };
 
-const NEW: BatchDecision = { kind: 'new' };
-const RESUMED: BatchDecision = { kind: 'resumed' };
-const refused = (reason: RefusalReason): BatchDecision => ({ kind: 'refused', reason });
+const NEW: BatchSequenceDecision = { kind: 'new' };
+const RESUMED: BatchSequenceDecision = { kind: 'resumed' };
+const refused = (reason: BatchRefusalReason): BatchSequenceDecision => ({
+  kind: 'refused',
+  reason,
+});
 
 /**
  * Decides whether a batch is new, a repeat or refused, by the table at the head of this file. Leave
  * out `restore` if the log was never restored.
  */
-export function decideBatch(
+export function classifyProducerBatch(
   batch: ProducerBatchHeader,
   producer: ProducerFacts,
   restore?: RestoreHistory,
-): BatchDecision {
+): BatchSequenceDecision {
   const { kind, isIdIssued, entry, isAdmitted } = producer;
   if (batch.producerId === NO_PRODUCER_ID) return NEW;
   const isIdValid = isIdIssued || (isKafkaClient(kind) && batch.producerId >= 0);
@@ -154,7 +157,7 @@ const isKafkaClient = (kind: ProducerKind): boolean =>
   kind === 'kafka' || kind === 'kafkaTransactionsV1';
 
 /** Whether the producer has used the batch's sequences before, so that nothing will be appended. */
-export const isRepeated = (decision: BatchDecision): boolean =>
+export const isRepeatedProducerBatch = (decision: BatchSequenceDecision): boolean =>
   decision.kind === 'refused'
     ? decision.reason === 'oldRepeat' || decision.reason === 'repeatAcrossRestore'
     : decision.kind === 'repeat';
@@ -171,7 +174,7 @@ function isForgotten(batch: ProducerBatchHeader, { kind, entry }: ProducerFacts)
 function decideBySequence(
   batch: ProducerBatchHeader,
   entry: ProducerEntry | undefined,
-): BatchDecision {
+): BatchSequenceDecision {
   const { producerEpoch, baseSequence, lastSequence } = batch;
   if (entry === undefined) return baseSequence === 0 ? NEW : refused('unknownProducer');
   const last = entry.batches.at(-1);
@@ -196,9 +199,9 @@ function decideAfterRestore(
   kind: ProducerKind,
   remembered: readonly ProducerBatch[],
   { lastEpoch, log, offset }: RestoreHistory,
-  usual: BatchDecision,
-): BatchDecision {
-  const wasUsed = isRepeated(usual);
+  usual: BatchSequenceDecision,
+): BatchSequenceDecision {
+  const wasUsed = isRepeatedProducerBatch(usual);
   // A stored batch's leader epoch shows whether it was written before the topic was restored. If
   // the batch has left the local disk, that takes a look-up in the object store. The look-up is
   // made only if the incoming batch may be a duplicate, so that other writes work while the store

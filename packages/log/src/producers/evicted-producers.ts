@@ -11,9 +11,9 @@ import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 
 /** The id of a fake producer, whose state summarises all the active producers that were evicted to save memory. */
-export const EVICTED_SUMMARY_ID = -2 as ProducerId;
+export const EVICTED_PRODUCERS_SUMMARY_ID = -2 as ProducerId;
 
-export function addToEvictedSummary(
+export function addToEvictedProducersSummary(
   summary: ProducerEntry | undefined,
   entry: ProducerEntry,
 ): ProducerEntry {
@@ -23,7 +23,7 @@ export function addToEvictedSummary(
   const timestamp = Math.max(highestId(summary), highestId(entry));
   const sequences = { firstSequence: sequence, lastSequence: sequence };
   return {
-    producerId: EVICTED_SUMMARY_ID,
+    producerId: EVICTED_PRODUCERS_SUMMARY_ID,
     epoch: Math.max(summary?.epoch ?? 0, entry.epoch) as ProducerEpoch,
     batches: [{ firstOffset: offset, lastOffset: offset, timestamp, ...sequences }],
     receivedMs: Math.max(summary?.receivedMs ?? -Infinity, entry.receivedMs),
@@ -31,9 +31,14 @@ export function addToEvictedSummary(
 }
 
 const highestId = (entry: ProducerEntry | undefined): number =>
-  (entry?.producerId === EVICTED_SUMMARY_ID ? entry.batches[0]?.timestamp : entry?.producerId) ?? 0;
+  (entry?.producerId === EVICTED_PRODUCERS_SUMMARY_ID
+    ? entry.batches[0]?.timestamp
+    : entry?.producerId) ?? 0;
 
-export const mayRepeat = ({ epoch, batches }: ProducerEntry, batch: ProducerBatchHeader): boolean =>
+export const mayRepeatEvictedBatch = (
+  { epoch, batches }: ProducerEntry,
+  batch: ProducerBatchHeader,
+): boolean =>
   batch.producerEpoch <= epoch &&
   batches.some(
     (most) => batch.producerId <= most.timestamp && batch.baseSequence <= most.firstSequence,

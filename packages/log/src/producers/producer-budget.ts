@@ -15,8 +15,8 @@
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import type { Logger, Ports } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
-import { ENTRY_BYTES } from './producer-entry.ts';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
+import { PRODUCER_ENTRY_HEAP_BYTES } from './producer-entry.ts';
 import type { ProducerEntry } from './producer-entry.ts';
 
 /** Above this multiple of the memory budget for producer state, even recently active producers are evicted. */
@@ -43,7 +43,7 @@ export interface EvictableProducers {
 }
 
 export interface ProducerBudgetDeps extends Pick<Ports, 'clock' | 'logger' | 'metrics'> {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
 }
 
 type Reason = 'idle' | 'overflow';
@@ -60,7 +60,7 @@ interface Candidate {
   readonly rest: Iterator<ProducerEntry, undefined>;
 }
 
-export class ProducerBudget {
+export class ProducerStateMemoryBudget {
   readonly minAgeMs: number;
   readonly evictedCount: Record<Reason, number> = { idle: 0, overflow: 0 };
   readonly #deps: ProducerBudgetDeps;
@@ -106,7 +106,7 @@ export class ProducerBudget {
     this.#makeRoom();
     if (size < FEW_PRODUCERS && this.usedBytes < stateBudgets.limitBytes('producers') * FEW_CEILING)
       return undefined;
-    return stateBudgets.whyNoRoom('producers', ENTRY_BYTES);
+    return stateBudgets.whyNoRoom('producers', PRODUCER_ENTRY_HEAP_BYTES);
   }
 
   /**
@@ -121,11 +121,11 @@ export class ProducerBudget {
 
   #makeRoom(): void {
     const { clock, stateBudgets } = this.#deps;
-    if (stateBudgets.hasRoom('producers', ENTRY_BYTES)) return;
+    if (stateBudgets.hasRoom('producers', PRODUCER_ENTRY_HEAP_BYTES)) return;
     const nowMs = clock.monotonicMs();
     if (nowMs < this.#pause.untilMs && this.usedBytes < this.#pause.bytes) return;
     const limit = stateBudgets.limitBytes('producers');
-    const slice = ENTRY_BYTES + Math.min(limit * SLICE_SHARE, SLICE_BYTES_MAX);
+    const slice = PRODUCER_ENTRY_HEAP_BYTES + Math.min(limit * SLICE_SHARE, SLICE_BYTES_MAX);
     this.#shrink('idle', limit - slice);
     if (this.usedBytes > limit * CEILING) {
       this.#shedMs = nowMs;

@@ -2,7 +2,7 @@
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { NO_SEQUENCE } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import type { LastMarker } from '../segment/markers.ts';
+import type { LastTransactionMarker } from '../segment/markers.ts';
 
 export interface ProducerBatch {
   readonly firstSequence: number;
@@ -20,7 +20,7 @@ export interface ProducerEntry {
    * sequence numbers count.
    */
   batches: ProducerBatch[];
-  marker?: LastMarker | undefined;
+  marker?: LastTransactionMarker | undefined;
   /** When this replica received the last batch, on the monotonic clock. */
   receivedMs: number;
 }
@@ -43,9 +43,9 @@ export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>)
   baseSequence !== NO_SEQUENCE;
 
 /** The estimated heap size of one producer's state, if it remembers a single batch. */
-export const ENTRY_BYTES = 320;
+export const PRODUCER_ENTRY_HEAP_BYTES = 320;
 /** The estimated heap size of each additional batch or transaction marker in a producer's state. */
 const BATCH_BYTES = 96;
 
-export const bytesOf = ({ batches, marker }: ProducerEntry): number =>
-  ENTRY_BYTES + BATCH_BYTES * (batches.length - (marker === undefined ? 1 : 0));
+export const producerEntryHeapBytes = ({ batches, marker }: ProducerEntry): number =>
+  PRODUCER_ENTRY_HEAP_BYTES + BATCH_BYTES * (batches.length - (marker === undefined ? 1 : 0));

@@ -26,12 +26,12 @@ import type { Crc32c } from '@relevo/base/ports';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
 import type { ListedTransactionIndex } from './aborted-files.ts';
 import { NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
-import type { LastMarker } from '../segment/markers.ts';
-import { REMEMBERED_BATCHES } from './producer-state.ts';
+import type { LastTransactionMarker } from '../segment/markers.ts';
+import { BATCHES_KEPT_PER_PRODUCER } from './producer-state.ts';
 import type { ProducerBatch } from './producer-entry.ts';
-import type { ProducerState, SnapshotEntry } from './producer-state.ts';
-import { YIELD_STEP, runNow } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
+import type { ProducerState, ProducerSnapshotEntry } from './producer-state.ts';
+import { YIELD_STEP, runStepsBlocking } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
 import type { EndedTransaction } from './transaction-state.ts';
 
 const VERSION = 1;
@@ -51,35 +51,45 @@ const PAUSE_ENTRIES = 2_000;
 /** Stored in place of a missing offset, sequence number or timestamp. */
 const NONE = -1;
 
-export interface Snapshot {
-  readonly entries: readonly SnapshotEntry[];
+export interface ProducerStateSnapshot {
+  readonly entries: readonly ProducerSnapshotEntry[];
   readonly ended: readonly EndedTransaction[];
   readonly indexes: readonly ListedTransactionIndex[];
 }
 
 /** A producer snapshot with a verified CRC. Its entries are decoded lazily, since they may not all fit in memory. */
-export interface StoredSnapshot extends Omit<Snapshot, 'entries'> {
-  readonly entries: Iterable<SnapshotEntry>;
+export interface StoredProducerSnapshot extends Omit<ProducerStateSnapshot, 'entries'> {
+  readonly entries: Iterable<ProducerSnapshotEntry>;
 }
 
 /** Encodes a producer snapshot without the lists of ended and aborted transactions, which can differ by replica. */
-export const encodeSnapshot = (entries: readonly SnapshotEntry[], crc32c: Crc32c): Uint8Array =>
-  runNow(encodeSnapshotSteps({ entries, ended: [], indexes: [] }, crc32c));
+export const encodeProducerSnapshot = (
+  entries: readonly ProducerSnapshotEntry[],
+  crc32c: Crc32c,
+): Uint8Array =>
+  runStepsBlocking(encodeProducerSnapshotSteps({ entries, ended: [], indexes: [] }, crc32c));
 
 /**
- * The most producers in a snapshot that is sent to another replica (`snapshotBelow`). They take a
+ * The most producers in a snapshot that is sent to another replica (`producerSnapshotBelowOffset`). They take a
  * few megabytes, which fit into one message.
  */
 const HANDED_ON_MAX = 20_000;
 
 /** An encoded snapshot of the producers with batches below `offset`. Empty if there are none. */
-export function snapshotBelow(state: ProducerState, offset: Offset, crc32c: Crc32c): Uint8Array {
+export function producerSnapshotBelowOffset(
+  state: ProducerState,
+  offset: Offset,
+  crc32c: Crc32c,
+): Uint8Array {
   const entries = state.entriesBelow(offset).slice(-HANDED_ON_MAX);
-  return entries.length === 0 ? new Uint8Array(0) : encodeSnapshot(entries, crc32c);
+  return entries.length === 0 ? new Uint8Array(0) : encodeProducerSnapshot(entries, crc32c);
 }
 
 /** Encodes a snapshot in steps. Its entries must not change until that is done. */
-export function* encodeSnapshotSteps(snapshot: Snapshot, crc32c: Crc32c): Steps<Uint8Array> {
+export function* encodeProducerSnapshotSteps(
+  snapshot: ProducerStateSnapshot,
+  crc32c: Crc32c,
+): DiskIoSteps<Uint8Array> {
   const { entries } = snapshot;
   const writer = new ByteWriter(64 + entries.length * 256);
   writer.int16(VERSION).uint32(0).int32(entries.length);
@@ -102,18 +112,18 @@ export function* encodeSnapshotSteps(snapshot: Snapshot, crc32c: Crc32c): Steps<
 /**
  * Decodes the producers of a snapshot. Undefined if the bytes are damaged or have another version.
  */
-export function decodeSnapshot(
+export function decodeProducerSnapshot(
   bytes: Uint8Array,
   crc32c: Crc32c,
-): readonly SnapshotEntry[] | undefined {
-  const snapshot = runNow(decodeSnapshotSteps(bytes, crc32c));
+): readonly ProducerSnapshotEntry[] | undefined {
+  const snapshot = runStepsBlocking(decodeProducerSnapshotSteps(bytes, crc32c));
   return snapshot && [...snapshot.entries];
 }
 
-export function* decodeSnapshotSteps(
+export function* decodeProducerSnapshotSteps(
   bytes: Uint8Array,
   crc32c: Crc32c,
-): Steps<StoredSnapshot | undefined> {
+): DiskIoSteps<StoredProducerSnapshot | undefined> {
   try {
     const reader = new ByteReader(bytes);
     if (reader.int16() !== VERSION) return undefined;
@@ -134,7 +144,7 @@ export function* decodeSnapshotSteps(
       if (at % PAUSE_ENTRIES === 0) yield YIELD_STEP;
       reader.skip(timeBytes);
       const olderCount = reader.int8();
-      if (olderCount < 0 || olderCount >= REMEMBERED_BATCHES) return undefined;
+      if (olderCount < 0 || olderCount >= BATCHES_KEPT_PER_PRODUCER) return undefined;
       reader.skip(olderCount * BATCH_BYTES);
     }
     const entries = readEntries({ count, timeBytes, last, older, markers: fork() });
@@ -146,7 +156,7 @@ export function* decodeSnapshotSteps(
   }
 }
 
-function writeEntry(writer: ByteWriter, entry: SnapshotEntry): void {
+function writeEntry(writer: ByteWriter, entry: ProducerSnapshotEntry): void {
   const last = entry.batches.at(-1);
   const { producerId, epoch, marker, openFrom } = entry;
   writer
@@ -165,8 +175,8 @@ function writeEntry(writer: ByteWriter, entry: SnapshotEntry): void {
  */
 function* writeTransactions(
   writer: ByteWriter,
-  { entries, ended, indexes }: Snapshot,
-): Steps<void> {
+  { entries, ended, indexes }: ProducerStateSnapshot,
+): DiskIoSteps<void> {
   const hasMarkers = entries.some(({ marker }) => marker !== undefined);
   if (!hasMarkers && ended.length === 0 && indexes.length === 0) return;
   for (const [at, { marker }] of entries.entries()) {
@@ -198,7 +208,7 @@ function* readEntries({
   last,
   older,
   markers,
-}: Sections): Generator<SnapshotEntry> {
+}: Sections): Generator<ProducerSnapshotEntry> {
   for (let at = 0; at < count; at++) {
     const { entry, coordinatorEpoch } = readEntry(last);
     older.skip(timeBytes);
@@ -210,7 +220,10 @@ function* readEntries({
   }
 }
 
-function* readTransactions(reader: ByteReader, count: number): Steps<Omit<Snapshot, 'entries'>> {
+function* readTransactions(
+  reader: ByteReader,
+  count: number,
+): DiskIoSteps<Omit<ProducerStateSnapshot, 'entries'>> {
   if (reader.remaining === 0) return { ended: [], indexes: [] };
   for (let at = 0; at < count; at++) {
     if (at % PAUSE_ENTRIES === 0) yield YIELD_STEP;
@@ -229,7 +242,10 @@ function* readTransactions(reader: ByteReader, count: number): Steps<Omit<Snapsh
   return { ended, indexes };
 }
 
-function readMarker(reader: ByteReader, coordinatorEpoch: number): LastMarker | undefined {
+function readMarker(
+  reader: ByteReader,
+  coordinatorEpoch: number,
+): LastTransactionMarker | undefined {
   const offset = reader.int64() as Offset;
   if (offset === NONE) return undefined;
   const producerEpoch = reader.int16();
@@ -239,7 +255,7 @@ function readMarker(reader: ByteReader, coordinatorEpoch: number): LastMarker | 
 
 /** A producer's entry in the Kafka-compatible section of a snapshot file. */
 interface KafkaEntry {
-  readonly entry: SnapshotEntry;
+  readonly entry: ProducerSnapshotEntry;
   readonly coordinatorEpoch: number;
 }
 

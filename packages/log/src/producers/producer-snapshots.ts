@@ -4,19 +4,19 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { TransactionIndexFiles, listIndexes } from './aborted-files.ts';
+import { TransactionIndexFiles, listTransactionIndexes } from './aborted-files.ts';
 import { replaceFile } from '../files/checkpoint-file.ts';
 import { SNAPSHOT_SUFFIX, offsetFileName } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
-import { decodeSnapshotSteps, encodeSnapshotSteps } from './producer-snapshot.ts';
-import type { StoredSnapshot } from './producer-snapshot.ts';
-import { WHOLE_LOG } from './producer-state.ts';
-import type { ProducerState, ReplayStart } from './producer-state.ts';
+import { decodeProducerSnapshotSteps, encodeProducerSnapshotSteps } from './producer-snapshot.ts';
+import type { StoredProducerSnapshot } from './producer-snapshot.ts';
+import { REPLAY_WHOLE_LOG } from './producer-state.ts';
+import type { ProducerState, ProducerReplayOffsets } from './producer-state.ts';
 import type { Segment } from '../segment/segment.ts';
-import { walkHeaders } from '../segment/segment-walk.ts';
-import { readHintSteps, runNow } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
-import { storedIn } from './transaction-state.ts';
+import { walkBatchHeaders } from '../segment/segment-walk.ts';
+import { readRebuildableFileSteps, runStepsBlocking } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
+import { markerStoredInSegment } from './transaction-state.ts';
 
 export interface SnapshotDeps {
   readonly disk: Disk;
@@ -25,7 +25,7 @@ export interface SnapshotDeps {
 }
 
 /** The offsets in the names of a log's `.snapshot` and `.txnindex` files, ascending. */
-export interface SnapshotFiles {
+export interface ProducerSnapshotFileOffsets {
   readonly snapshots: readonly Offset[];
   readonly indexes: readonly Offset[];
 }
@@ -40,7 +40,7 @@ export class ProducerSnapshots {
   #offsets: Offset[];
   #hasDropped = false;
 
-  constructor(directory: string, files: SnapshotFiles, deps: SnapshotDeps) {
+  constructor(directory: string, files: ProducerSnapshotFileOffsets, deps: SnapshotDeps) {
     this.#directory = directory;
     this.#deps = deps;
     this.#offsets = [...files.snapshots];
@@ -64,18 +64,18 @@ export class ProducerSnapshots {
    * is ignored, because recovery can use an older snapshot.
    */
   write(at: Offset, state: ProducerState): string[] {
-    return runNow(this.writeSteps(at, state));
+    return runStepsBlocking(this.writeSteps(at, state));
   }
 
   /** Like `write`, in steps. The state must not change until this is done. */
-  *writeSteps(at: Offset, state: ProducerState): Steps<string[]> {
+  *writeSteps(at: Offset, state: ProducerState): DiskIoSteps<string[]> {
     const { aborted, ended } = state.transactions;
     const paths = this.indexFiles.write(aborted);
     if (this.latest === at) return paths;
     const { disk, crc32c } = this.#deps;
     const entries = state.entriesBelow(Infinity);
-    const indexes = listIndexes(aborted, crc32c);
-    const bytes = yield* encodeSnapshotSteps({ entries, ended, indexes }, crc32c);
+    const indexes = listTransactionIndexes(aborted, crc32c);
+    const bytes = yield* encodeProducerSnapshotSteps({ entries, ended, indexes }, crc32c);
     try {
       replaceFile(disk, this.#path(at), bytes);
     } catch (error) {
@@ -115,7 +115,7 @@ export class ProducerSnapshots {
     first: FirstSegment,
     segments: readonly Segment[],
     atMost: Offset,
-  ): Steps<ReplayStart> {
+  ): DiskIoSteps<ProducerReplayOffsets> {
     const { crc32c } = this.#deps;
     const replay = yield* this.#restore(state, first, atMost);
     const from = replay.transactions;
@@ -123,10 +123,11 @@ export class ProducerSnapshots {
       if (segment.nextOffset <= from) continue;
       yield* segment.prepareIndexes();
       const start = from <= segment.baseOffset ? 0 : segment.locate(from).position;
-      yield* walkHeaders(
+      yield* walkBatchHeaders(
         segment,
         start,
-        (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
+        (header, marker) =>
+          state.replay(header, markerStoredInSegment(segment.baseOffset, marker), replay),
         // A segment that the producer snapshot already covers is read only to find its
         // transactions. That may apply to the whole log, so save time by verifying only the CRCs of
         // transaction markers in such segments.
@@ -136,15 +137,19 @@ export class ProducerSnapshots {
     return replay;
   }
 
-  *#restore(state: ProducerState, first: FirstSegment, atMost: Offset): Steps<ReplayStart> {
+  *#restore(
+    state: ProducerState,
+    first: FirstSegment,
+    atMost: Offset,
+  ): DiskIoSteps<ProducerReplayOffsets> {
     const { disk, crc32c, logger } = this.#deps;
     state.clear();
     for (let at = this.latest; at !== undefined; at = this.latest) {
       const path = this.#path(at);
       if (at <= atMost) {
-        const bytes = yield* readHintSteps(disk, path);
+        const bytes = yield* readRebuildableFileSteps(disk, path);
         const snapshot =
-          bytes === undefined ? undefined : yield* decodeSnapshotSteps(bytes, crc32c);
+          bytes === undefined ? undefined : yield* decodeProducerSnapshotSteps(bytes, crc32c);
         if (snapshot !== undefined) return yield* this.#use(state, first, snapshot, at);
         logger.warn('ignored a damaged producer snapshot', { path });
       }
@@ -152,15 +157,15 @@ export class ProducerSnapshots {
       disk.remove(path);
       this.#hasDropped = true;
     }
-    return WHOLE_LOG;
+    return REPLAY_WHOLE_LOG;
   }
 
   *#use(
     state: ProducerState,
     { baseOffset, gaps }: FirstSegment,
-    { entries, ended, indexes }: StoredSnapshot,
+    { entries, ended, indexes }: StoredProducerSnapshot,
     at: Offset,
-  ): Steps<ReplayStart> {
+  ): DiskIoSteps<ProducerReplayOffsets> {
     const { transactions } = state;
     yield* state.restoreSteps(entries, ended);
     const parts = yield* this.indexFiles.read(indexes, Math.max(baseOffset, gaps.compactedTo));
@@ -171,7 +176,7 @@ export class ProducerSnapshots {
       transactions.open.size > 0 && at < Math.max(baseOffset, gaps.markersRemovedBelow);
     if (parts === undefined || mayLackMarkers) {
       transactions.clear();
-      return { ...WHOLE_LOG, producers: at };
+      return { ...REPLAY_WHOLE_LOG, producers: at };
     }
     transactions.aborted.restore(parts);
     return { producers: at, transactions: at };

@@ -9,7 +9,7 @@
  * one may copy records that are days old while another sends new ones. A replica that did not see
  * the append (a follower, or a log that was opened again) counts from the moment when it read the
  * batch, unless its `ProducerHistory` knows better. So no producer looks older than it is. When
- * memory is short, the broker's `ProducerBudget` has producers forgotten before they expire.
+ * memory is short, the broker's `ProducerStateMemoryBudget` has producers forgotten before they expire.
  * Markers count as batches, and a producer with an open transaction never expires.
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
@@ -18,24 +18,32 @@ import type { Clock } from '@relevo/base/ports';
 import { isLastingProducerId } from '@relevo/domain/lasting-ids';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { LogError } from '../files/log-error.ts';
-import type { Duplicate } from '../segment/log-types.ts';
-import { EPOCH_BUMP_VERSION, NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
-import type { LastMarker, NewMarker } from '../segment/markers.ts';
-import { YIELD_STEP, runNow } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
-import { decideBatch, isRepeated } from './batch-decision.ts';
-import type { BatchDecision, RefusalReason } from './batch-decision.ts';
-import type { EvictableProducers, ProducerBudget } from './producer-budget.ts';
-import { bytesOf, hasSequence } from './producer-entry.ts';
+import type { DuplicateBatchResult } from '../segment/log-types.ts';
+import { EPOCH_BUMP_TRANSACTION_VERSION, NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
+import type { LastTransactionMarker, NewTransactionMarker } from '../segment/markers.ts';
+import { YIELD_STEP, runStepsBlocking } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
+import { classifyProducerBatch, isRepeatedProducerBatch } from './batch-decision.ts';
+import type { BatchSequenceDecision, BatchRefusalReason } from './batch-decision.ts';
+import type { EvictableProducers, ProducerStateMemoryBudget } from './producer-budget.ts';
+import { producerEntryHeapBytes, hasSequence } from './producer-entry.ts';
 import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 import { ProducerHistory } from './producer-history.ts';
 import type { OffsetAge } from './producer-history.ts';
-import { EVICTED_SUMMARY_ID, mayRepeat, addToEvictedSummary } from './evicted-producers.ts';
+import {
+  EVICTED_PRODUCERS_SUMMARY_ID,
+  mayRepeatEvictedBatch,
+  addToEvictedProducersSummary,
+} from './evicted-producers.ts';
 import { TransactionState } from './transaction-state.ts';
-import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
+import type {
+  EndedTransaction,
+  OpenTransaction,
+  StoredTransactionMarker,
+} from './transaction-state.ts';
 
 /** How many of each producer's latest batches a log remembers, to recognise retries. */
-export const REMEMBERED_BATCHES = 5;
+export const BATCHES_KEPT_PER_PRODUCER = 5;
 /**
  * Maximum number of producers per partition. Above it, the one that was silent longest is removed.
  */
@@ -50,7 +58,7 @@ const OPEN_TRANSACTIONS_MAX = 20_000;
 const PAUSE_ENTRIES = 5_000;
 
 /** One producer's state in a snapshot file. */
-export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
+export interface ProducerSnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
   /** The first offset of the producer's open transaction. */
   readonly openFrom?: Offset | undefined;
 }
@@ -77,18 +85,21 @@ export type LogProducers = Pick<
 
 /** The broker-wide memory budget for producer state. `discardFile` deletes the file `producer-ages`. */
 export interface ProducerLimits {
-  readonly budget: ProducerBudget;
+  readonly budget: ProducerStateMemoryBudget;
   discardFile(): void;
 }
 
 /** The offsets from which the log must be replayed to bring a loaded producer snapshot up to date. */
-export interface ReplayStart {
+export interface ProducerReplayOffsets {
   readonly producers: Offset;
   /** The offset from which batches must be read to rebuild the transaction state. */
   readonly transactions: Offset;
 }
 
-export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 as Offset };
+export const REPLAY_WHOLE_LOG: ProducerReplayOffsets = {
+  producers: 0 as Offset,
+  transactions: 0 as Offset,
+};
 
 export class ProducerState implements EvictableProducers {
   readonly transactions: TransactionState = new TransactionState();
@@ -145,7 +156,7 @@ export class ProducerState implements EvictableProducers {
   }
 
   /** Returns the state of all unexpired producers, leaving out whatever they wrote at or after `offset`. */
-  entriesBelow(offset: number): SnapshotEntry[] {
+  entriesBelow(offset: number): ProducerSnapshotEntry[] {
     const entries = this.entries().concat(this.#recentlyEvicted ?? []);
     return entries.flatMap(({ producerId, epoch, batches: all, marker: last }) => {
       const batches = all.filter(({ lastOffset }) => lastOffset < offset);
@@ -182,11 +193,14 @@ export class ProducerState implements EvictableProducers {
    * Replaces the state with the producers of a snapshot, which must come least recently appended
    * first.
    */
-  restore(entries: readonly SnapshotEntry[]): void {
-    runNow(this.restoreSteps(entries, []));
+  restore(entries: readonly ProducerSnapshotEntry[]): void {
+    runStepsBlocking(this.restoreSteps(entries, []));
   }
 
-  *restoreSteps(entries: Iterable<SnapshotEntry>, ended: readonly EndedTransaction[]): Steps<void> {
+  *restoreSteps(
+    entries: Iterable<ProducerSnapshotEntry>,
+    ended: readonly EndedTransaction[],
+  ): DiskIoSteps<void> {
     this.clear();
     const receivedMs = this.#monotonicMs();
     const open: [ProducerId, OpenTransaction][] = [];
@@ -194,8 +208,8 @@ export class ProducerState implements EvictableProducers {
     for (const { producerId, epoch, batches, marker, openFrom } of entries) {
       if (count++ % PAUSE_ENTRIES === 0) yield YIELD_STEP;
       const entry = { producerId, epoch, batches, marker, receivedMs };
-      if (producerId === EVICTED_SUMMARY_ID) {
-        this.#evictedSummary = addToEvictedSummary(this.#evictedSummary, entry);
+      if (producerId === EVICTED_PRODUCERS_SUMMARY_ID) {
+        this.#evictedSummary = addToEvictedProducersSummary(this.#evictedSummary, entry);
         continue;
       }
       this.#entries.set(producerId, entry);
@@ -203,7 +217,7 @@ export class ProducerState implements EvictableProducers {
         open.push([producerId, { firstOffset: openFrom, receivedMs }]);
         (this.#openAtSnapshot ??= new Set()).add(producerId);
       }
-      this.#count(bytesOf(entry));
+      this.#count(producerEntryHeapBytes(entry));
     }
     this.transactions.restore(open, ended);
   }
@@ -251,7 +265,7 @@ export class ProducerState implements EvictableProducers {
     const { producerId } = batch;
     if (this.#entries.has(producerId) || isLastingProducerId(producerId)) return false;
     const shed = this.#recentlyEvicted;
-    return shed !== undefined && mayRepeat(shed, batch);
+    return shed !== undefined && mayRepeatEvictedBatch(shed, batch);
   }
 
   *evictable(): Generator<ProducerEntry, undefined> {
@@ -268,7 +282,7 @@ export class ProducerState implements EvictableProducers {
   }
 
   evict(entry: ProducerEntry, isShed: boolean): void {
-    if (isShed) this.#evictedSummary = addToEvictedSummary(this.#recentlyEvicted, entry);
+    if (isShed) this.#evictedSummary = addToEvictedProducersSummary(this.#recentlyEvicted, entry);
     this.#remove(entry);
   }
 
@@ -279,7 +293,7 @@ export class ProducerState implements EvictableProducers {
 
   #remove(entry: ProducerEntry): void {
     this.#entries.delete(entry.producerId);
-    this.#count(-bytesOf(entry));
+    this.#count(-producerEntryHeapBytes(entry));
   }
 
   #count(bytes: number): void {
@@ -311,7 +325,7 @@ export class ProducerState implements EvictableProducers {
    * Checks whether a transaction marker may be appended next. If it repeats the producer's last
    * marker, returns the original. Throws a LogError: `oldProducerEpoch` or `oldCoordinator`.
    */
-  checkMarker(marker: NewMarker): Duplicate | undefined {
+  checkMarker(marker: NewTransactionMarker): DuplicateBatchResult | undefined {
     const { producerId, producerEpoch, coordinatorEpoch } = marker;
     const entry = this.entryOf(producerId);
     if (entry === undefined) return undefined;
@@ -325,7 +339,7 @@ export class ProducerState implements EvictableProducers {
     }
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
-    if (marker.transactionVersion >= EPOCH_BUMP_VERSION) {
+    if (marker.transactionVersion >= EPOCH_BUMP_TRANSACTION_VERSION) {
       // With `transaction.version` 2, every marker bumps the producer's epoch (KIP-890). This
       // marker has the current epoch, so it is a retry or arrives late. Do not append it, because
       // it could end the producer's next transaction.
@@ -359,8 +373,8 @@ export class ProducerState implements EvictableProducers {
    * all kinds of clients. To allow an exception, the leader calls `skipSequenceCheck` with the batch
    * beforehand.
    */
-  #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchDecision {
-    return decideBatch(batch, {
+  #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchSequenceDecision {
+    return classifyProducerBatch(batch, {
       kind: 'sdk',
       isIdIssued: true,
       entry,
@@ -387,17 +401,17 @@ export class ProducerState implements EvictableProducers {
 
   /** False if the batch is a duplicate. True does not mean that its sequence number and epoch are valid. */
   isNew(batch: ProducerBatchHeader): boolean {
-    return !isRepeated(this.#decide(batch, this.entryOf(batch.producerId)));
+    return !isRepeatedProducerBatch(this.#decide(batch, this.entryOf(batch.producerId)));
   }
 
   /** Records a batch that is in the log, without checks. Batches must come in offset order. */
-  note(batch: ProducerBatchHeader, marker?: StoredMarker): void {
+  note(batch: ProducerBatchHeader, marker?: StoredTransactionMarker): void {
     const { producerId, producerEpoch: epoch, maxTimestamp: timestamp } = batch;
     if (producerId === NO_PRODUCER_ID || (batch.isControl && marker === undefined)) return;
     this.#admitted = undefined;
     const receivedMs = this.#monotonicMs();
     const stored = this.#entries.get(producerId);
-    const bytesBefore = stored === undefined ? 0 : bytesOf(stored);
+    const bytesBefore = stored === undefined ? 0 : producerEntryHeapBytes(stored);
     const known = stored && !this.#isExpired(stored, receivedMs) ? stored : undefined;
     const entry: ProducerEntry =
       known?.epoch === epoch
@@ -423,7 +437,8 @@ export class ProducerState implements EvictableProducers {
         entry.batches.length = 0;
       const added = { firstSequence, lastSequence, firstOffset: baseOffset, lastOffset, timestamp };
       // Use `concat` to save memory: `push` would make V8 reserve room for 17 elements.
-      if (entry.batches.length < REMEMBERED_BATCHES) entry.batches = entry.batches.concat(added);
+      if (entry.batches.length < BATCHES_KEPT_PER_PRODUCER)
+        entry.batches = entry.batches.concat(added);
       else {
         entry.batches.shift();
         entry.batches.push(added);
@@ -437,14 +452,18 @@ export class ProducerState implements EvictableProducers {
       // to skip all deleted entries before it.
       if (receivedMs > this.#expiryDueMs || this.size > PRODUCERS_MAX) this.#evict(receivedMs);
     }
-    this.#count(bytesOf(entry) - bytesBefore);
+    this.#count(producerEntryHeapBytes(entry) - bytesBefore);
   }
 
   /**
    * Applies a stored batch to the producer and transaction state while the log is being opened.
    * Batches below the offsets in `from` are skipped, because a snapshot already covers them.
    */
-  replay(batch: ProducerBatchHeader, marker: StoredMarker | undefined, from: ReplayStart): void {
+  replay(
+    batch: ProducerBatchHeader,
+    marker: StoredTransactionMarker | undefined,
+    from: ProducerReplayOffsets,
+  ): void {
     if (batch.baseOffset >= from.producers) this.note(batch, marker);
     else if (batch.baseOffset >= from.transactions) {
       this.transactions.note(batch, marker, this.#monotonicMs());
@@ -501,7 +520,7 @@ export class ProducerState implements EvictableProducers {
 const oldEpoch = (name: string, { epoch }: ProducerEntry): LogError =>
   new LogError('oldProducerEpoch', `${name} has an old producer epoch, the latest is ${epoch}`);
 
-const repeatOf = ({ offset, timestamp }: LastMarker): Duplicate => ({
+const repeatOf = ({ offset, timestamp }: LastTransactionMarker): DuplicateBatchResult => ({
   kind: 'duplicate',
   baseOffset: offset,
   nextOffset: (offset + 1) as Offset,
@@ -511,7 +530,11 @@ const repeatOf = ({ offset, timestamp }: LastMarker): Duplicate => ({
 /**
  * Builds the result for a duplicate append from the offsets and timestamp of the original batch.
  */
-export const duplicateOf = ({ firstOffset, lastOffset, timestamp }: ProducerBatch): Duplicate => ({
+export const duplicateAppendResult = ({
+  firstOffset,
+  lastOffset,
+  timestamp,
+}: ProducerBatch): DuplicateBatchResult => ({
   kind: 'duplicate',
   baseOffset: firstOffset,
   nextOffset: (lastOffset + 1) as Offset,
@@ -519,7 +542,7 @@ export const duplicateOf = ({ firstOffset, lastOffset, timestamp }: ProducerBatc
 });
 
 function errorFor(
-  reason: RefusalReason,
+  reason: BatchRefusalReason,
   batch: ProducerBatchHeader,
   entry: ProducerEntry | undefined,
 ): LogError {

@@ -8,7 +8,7 @@
  */
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { AbortedIndex } from './aborted-index.ts';
+import { AbortedTransactionIndex } from './aborted-index.ts';
 import type { TransactionMarker } from '../segment/markers.ts';
 
 export interface OpenTransaction {
@@ -23,22 +23,22 @@ export interface EndedTransaction {
 }
 
 /** A transaction marker in the log, with the details that `TransactionState` needs. */
-export interface StoredMarker extends TransactionMarker {
+export interface StoredTransactionMarker extends TransactionMarker {
   /** The base offset of the segment with the marker. */
   readonly segment: Offset;
 }
 
-export const storedIn = (
+export const markerStoredInSegment = (
   segment: Offset,
   marker: TransactionMarker | undefined,
-): StoredMarker | undefined => marker && { ...marker, segment };
+): StoredTransactionMarker | undefined => marker && { ...marker, segment };
 
 type Batch = Pick<BatchHeader, 'producerId' | 'baseOffset' | 'isControl' | 'isTransactional'>;
 
 const NONE_OPEN: ReadonlyMap<ProducerId, OpenTransaction> = new Map();
 
 export class TransactionState {
-  readonly aborted: AbortedIndex = new AbortedIndex();
+  readonly aborted: AbortedTransactionIndex = new AbortedTransactionIndex();
   /**
    * The open transactions by producer. Undefined until the first transaction, because most logs
    * have none.
@@ -76,7 +76,7 @@ export class TransactionState {
   }
 
   /** Records a batch of the log. Batches must come in offset order. */
-  note(batch: Batch, marker: StoredMarker | undefined, receivedMs: number): void {
+  note(batch: Batch, marker: StoredTransactionMarker | undefined, receivedMs: number): void {
     const { producerId, baseOffset } = batch;
     if (marker !== undefined) this.#end(producerId, baseOffset, marker);
     else if (batch.isTransactional && !batch.isControl && !this.open.has(producerId)) {
@@ -109,7 +109,11 @@ export class TransactionState {
     return this.#open?.values().next().value?.firstOffset;
   }
 
-  #end(producerId: ProducerId, markerOffset: Offset, { result, segment }: StoredMarker): void {
+  #end(
+    producerId: ProducerId,
+    markerOffset: Offset,
+    { result, segment }: StoredTransactionMarker,
+  ): void {
     const firstOffset = this.open.get(producerId)?.firstOffset;
     if (firstOffset === undefined) return;
     this.#open?.delete(producerId);

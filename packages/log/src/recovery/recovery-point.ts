@@ -16,9 +16,9 @@ import {
   decodeCheckpoint,
   encodeCheckpoint,
   readFileIfReadable,
-  replaceFileNow,
+  replaceFileDurablyBlocking,
 } from '../files/checkpoint-file.ts';
-import { TRUNCATION_FILE } from '../files/file-names.ts';
+import { TRUNCATION_CHECKPOINT_FILE } from '../files/file-names.ts';
 import { isDiskError, diskFullError } from '../files/log-error.ts';
 
 export class RecoveryPoint {
@@ -35,7 +35,10 @@ export class RecoveryPoint {
   constructor(
     disk: Disk,
     directory: string,
-    found: { readonly recoveryPoint: Offset; readonly truncation: Truncation | undefined },
+    found: {
+      readonly recoveryPoint: Offset;
+      readonly truncation: UncheckpointedTruncation | undefined;
+    },
   ) {
     this.#disk = disk;
     this.#directory = directory;
@@ -48,7 +51,7 @@ export class RecoveryPoint {
   }
 
   get #path(): string {
-    return `${this.#directory}/${TRUNCATION_FILE}`;
+    return `${this.#directory}/${TRUNCATION_CHECKPOINT_FILE}`;
   }
   get offset(): Offset {
     return this.#offset;
@@ -92,7 +95,7 @@ export class RecoveryPoint {
     const to = Math.min(offset, this.#offset) as Offset;
     const lines = [`to ${to}`, ...(isEmptied ? ['anew'] : [])];
     try {
-      replaceFileNow(this.#disk, this.#path, encodeCheckpoint(lines));
+      replaceFileDurablyBlocking(this.#disk, this.#path, encodeCheckpoint(lines));
     } catch (error) {
       throw isDiskError(error, 'FULL') ? diskFullError(this.#path, error) : error;
     }
@@ -129,7 +132,7 @@ export class RecoveryPoint {
  * A log truncation that the data directory's checkpoints do not reflect yet. It tells recovery
  * which records may rightly be missing.
  */
-export interface Truncation {
+export interface UncheckpointedTruncation {
   /** The offset to which the log was truncated. Missing records from here on are not damage. */
   readonly to: Offset;
   /** Whether the whole log was discarded, so that its checkpointed start offset no longer applies. */
@@ -140,9 +143,11 @@ export interface Truncation {
  * Reads a log's `truncation-checkpoint`. A damaged file is read as a truncation to offset 0, so
  * recovery accepts that any record may be missing.
  */
-export function readTruncation(disk: Disk, directory: string): Truncation {
+export function readTruncationCheckpoint(disk: Disk, directory: string): UncheckpointedTruncation {
   const [first = '', ...more] =
-    decodeCheckpoint(readFileIfReadable(disk, `${directory}/${TRUNCATION_FILE}`) ?? NOTHING) ?? [];
+    decodeCheckpoint(
+      readFileIfReadable(disk, `${directory}/${TRUNCATION_CHECKPOINT_FILE}`) ?? NOTHING,
+    ) ?? [];
   const stated = /^(to )?(\d+)$/.exec(first);
   const to = Number(stated?.[2] ?? 0) as Offset;
   // The line normally reads "to 300". Older versions wrote just "300", and "0" for an emptied log.

@@ -13,26 +13,26 @@
 import type { Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import type { ScanEnd } from '../segment/batch-scan.ts';
-import { parentOf, readFileIfReadable } from '../files/checkpoint-file.ts';
+import type { BatchScanEnd } from '../segment/batch-scan.ts';
+import { parentDirectoryOf, readFileIfReadable } from '../files/checkpoint-file.ts';
 import {
   DELETED_SUFFIX,
   EPOCH_FILE,
   LOG_SUFFIX,
-  METADATA_FILE,
+  PARTITION_METADATA_FILE,
   OFFSET_INDEX_SUFFIX,
   RECOVERY_SUFFIX,
   REWIND_FILE,
   SNAPSHOT_SUFFIX,
-  SYNCED_SUFFIX,
+  SYNCED_MARKER_FILE_SUFFIX,
   TEMPORARY_SUFFIX,
   TIME_INDEX_SUFFIX,
   TRANSACTION_INDEX_SUFFIX,
-  TRUNCATION_FILE,
+  TRUNCATION_CHECKPOINT_FILE,
   offsetFileName,
   parseOffsetFileName,
 } from '../files/file-names.ts';
-import { CompactionGaps, readGaps } from '../files/gaps.ts';
+import { CompactionGaps, readCompactionGaps } from '../files/gaps.ts';
 import { requiredOffsetRange } from './required-range.ts';
 import type { RequiredOffsetRange } from './required-range.ts';
 import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
@@ -41,21 +41,21 @@ import type { RecoveryOptions } from '../segment/log-types.ts';
 import { readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import type { ProducerHistory } from '../producers/producer-history.ts';
 import { ProducerSnapshots } from '../producers/producer-snapshots.ts';
-import { ProducerState, WHOLE_LOG } from '../producers/producer-state.ts';
-import type { ProducerLimits, ReplayStart } from '../producers/producer-state.ts';
+import { ProducerState, REPLAY_WHOLE_LOG } from '../producers/producer-state.ts';
+import type { ProducerLimits, ProducerReplayOffsets } from '../producers/producer-state.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
-import { RecoveryStarts } from '../files/recovery-start.ts';
-import { readTruncation } from './recovery-point.ts';
-import type { Truncation } from './recovery-point.ts';
+import { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
+import { readTruncationCheckpoint } from './recovery-point.ts';
+import type { UncheckpointedTruncation } from './recovery-point.ts';
 import { Segment } from '../segment/segment.ts';
-import type { AcceptBatch } from '../segment/segment.ts';
-import { corruptionError, walkHeaders } from '../segment/segment-walk.ts';
-import { syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
-import type { Step, Steps } from '../files/steps.ts';
+import type { ScannedBatchCallback } from '../segment/segment.ts';
+import { corruptionError, walkBatchHeaders } from '../segment/segment-walk.ts';
+import { syncDirectoryStep, syncFileStep, fsyncOpenFileStep } from '../files/steps.ts';
+import type { DiskIoStep, DiskIoSteps } from '../files/steps.ts';
 import { classifyInvalidTailSteps } from './torn-tail.ts';
-import { storedIn } from '../producers/transaction-state.ts';
-import { NO_REWIND, readRewind } from '../files/rewind-file.ts';
-import type { RewindProgress } from '../files/rewind-file.ts';
+import { markerStoredInSegment } from '../producers/transaction-state.ts';
+import { NO_LOG_REWIND, readLogRewindFile } from '../files/rewind-file.ts';
+import type { LogRewindProgress } from '../files/rewind-file.ts';
 
 export interface RecoveryDeps {
   readonly disk: Disk;
@@ -70,7 +70,7 @@ export interface RecoveryDeps {
   /**
    * Called before recovery truncates invalid data, to record that durably; see `PartitionLogDeps`.
    */
-  beforeTruncation?(): Step;
+  beforeTruncation?(): DiskIoStep;
   /** Syncs the log directory's parent. Concurrent calls from different logs share one fsync. */
   readonly syncParent?: () => Promise<void>;
 }
@@ -81,7 +81,7 @@ export interface RecoveredLog {
   readonly epochs: LeaderEpochCache;
   readonly producers: ProducerState;
   readonly snapshots: ProducerSnapshots;
-  readonly starts: RecoveryStarts;
+  readonly starts: CrashRecoveryStartFiles;
   /** The log is new and has no files yet. */
   readonly hasNoFiles: boolean;
   /** Everything in the log is synced, including the directory entries. */
@@ -90,20 +90,22 @@ export interface RecoveredLog {
   readonly recoveryPoint: Offset;
   readonly startOffset: Offset;
   /** The truncation that `truncation-checkpoint` records, if that file exists. */
-  readonly truncation: Truncation | undefined;
+  readonly truncation: UncheckpointedTruncation | undefined;
   /**
    * The base offset of the segment that an `N.synced` file proves to exist; see
    * `synced-segment.ts`.
    */
   readonly syncedSegment: Offset | undefined;
-  readonly rewind: RewindProgress;
+  readonly rewind: LogRewindProgress;
   readonly gaps: CompactionGaps;
 }
 
 const ZERO = 0 as Offset;
 
-export const recoverLog = (options: RecoveryOptions, deps: RecoveryDeps): Steps<RecoveredLog> =>
-  new Recovery(options, deps).run();
+export const recoverLog = (
+  options: RecoveryOptions,
+  deps: RecoveryDeps,
+): DiskIoSteps<RecoveredLog> => new Recovery(options, deps).run();
 
 /**
  * Returns the highest offset at which a producer snapshot can be trusted after a crash. A snapshot
@@ -120,19 +122,19 @@ class Recovery {
   readonly #producers: ProducerState;
   #epochs: LeaderEpochCache = new LeaderEpochCache();
   #snapshots: ProducerSnapshots;
-  #starts: RecoveryStarts;
+  #starts: CrashRecoveryStartFiles;
   /** File names in the directory. Avoids the cost of opening files that do not exist. */
   readonly #names: Set<string> = new Set();
   /** The offsets from which batches must be applied to the state that was loaded from a producer snapshot. */
-  #replay: ReplayStart = WHOLE_LOG;
+  #replay: ProducerReplayOffsets = REPLAY_WHOLE_LOG;
   #known: RequiredOffsetRange;
-  #truncation: Truncation | undefined;
+  #truncation: UncheckpointedTruncation | undefined;
   #gaps: CompactionGaps = new CompactionGaps();
   /** Whether `.recovery` files were deleted, so that the directory must be synced. */
   #hasDropped = false;
   /** Whether the broker stopped while it was deliberately emptying this log, so that missing files are not damage. */
   #isEmptied = false;
-  #rewind: RewindProgress = NO_REWIND;
+  #rewind: LogRewindProgress = NO_LOG_REWIND;
   /** The base offsets of the segments that have a `.synced` marker file, which proves that they existed. Ascending. */
   #syncedSegments: Offset[] = [];
 
@@ -151,11 +153,11 @@ class Recovery {
       { snapshots: [], indexes: [] },
       deps,
     );
-    this.#starts = new RecoveryStarts(options.directory, [], deps);
+    this.#starts = new CrashRecoveryStartFiles(options.directory, [], deps);
     this.#known = this.#extent();
   }
 
-  *run(): Steps<RecoveredLog> {
+  *run(): DiskIoSteps<RecoveredLog> {
     try {
       const recovered = yield* this.#open();
       this.#producers.endsAt(recovered.segments.at(-1)?.nextOffset ?? ZERO);
@@ -167,7 +169,7 @@ class Recovery {
     }
   }
 
-  *#open(): Steps<RecoveredLog> {
+  *#open(): DiskIoSteps<RecoveredLog> {
     const { directory, topicId, cleanShutdown, heldRecords, journalBacked } = this.#options;
     const { disk } = this.#deps;
     if (journalBacked !== undefined) return yield* this.#openJournalBacked(journalBacked);
@@ -203,19 +205,21 @@ class Recovery {
   #resumeEmptying(): void {
     const { directory, topicId } = this.#options;
     const { disk } = this.#deps;
-    if (disk.exists(`${directory}/${REWIND_FILE}`)) this.#rewind = readRewind(disk, directory);
+    if (disk.exists(`${directory}/${REWIND_FILE}`))
+      this.#rewind = readLogRewindFile(disk, directory);
     if (this.#rewind.isEmptying !== true) return;
     if ((readTopicId(disk, directory) ?? topicId) !== topicId) return;
     this.#isEmptied = true;
     for (const { name } of disk.list(directory))
-      if (name !== REWIND_FILE && name !== METADATA_FILE) disk.remove(`${directory}/${name}`);
+      if (name !== REWIND_FILE && name !== PARTITION_METADATA_FILE)
+        disk.remove(`${directory}/${name}`);
   }
 
   /**
    * Records in the file `failed-logs` that recovery is about to truncate the log. Skipped if an
    * operator has accepted data loss, because it would overwrite the record of that acceptance.
    */
-  *#noteTruncation(): Steps<void> {
+  *#noteTruncation(): DiskIoSteps<void> {
     if (this.#deps.beforeTruncation !== undefined && this.#options.acceptsLoss !== true)
       yield this.#deps.beforeTruncation();
   }
@@ -274,7 +278,7 @@ class Recovery {
    * Opens a new log that has no files yet, and is stored only in the shared journal. Half-written
    * journal entries were already dropped, so any invalid batch is reported as corruption.
    */
-  *#openJournalBacked(file: DiskFile): Steps<RecoveredLog> {
+  *#openJournalBacked(file: DiskFile): DiskIoSteps<RecoveredLog> {
     const segment = this.#segment(ZERO);
     segment.beginIn(file);
     const end = yield* segment.scanRest(this.#deps.crc32c, this.#replaying(segment, undefined));
@@ -299,7 +303,7 @@ class Recovery {
    * Re-creates a log that has no `partition.metadata` or no segment, as happens after a crash
    * before its first sync. Throws instead if the log is known to have had synced records.
    */
-  *#startAgain(bases: readonly Offset[]): Steps<RecoveredLog> {
+  *#startAgain(bases: readonly Offset[]): DiskIoSteps<RecoveredLog> {
     const { directory } = this.#options;
     const { disk, logger } = this.#deps;
     if (this.#held) {
@@ -312,7 +316,7 @@ class Recovery {
       logger.warn('removed a log that was never synced', { directory });
     }
     for (const base of bases) disk.remove(`${directory}/${offsetFileName(base, LOG_SUFFIX)}`);
-    disk.remove(`${directory}/${METADATA_FILE}`);
+    disk.remove(`${directory}/${PARTITION_METADATA_FILE}`);
     this.#snapshots.clear();
     this.#starts.clear();
     // The removed files must not come back after new records are appended.
@@ -363,14 +367,15 @@ class Recovery {
       if (parsed?.suffix === SNAPSHOT_SUFFIX) snapshots.push(parsed.offset);
       if (parsed?.suffix === TRANSACTION_INDEX_SUFFIX) indexes.push(parsed.offset);
       if (parsed?.suffix === RECOVERY_SUFFIX) starts.push(parsed.offset);
-      if (parsed?.suffix === SYNCED_SUFFIX) this.#syncedSegments.push(parsed.offset);
+      if (parsed?.suffix === SYNCED_MARKER_FILE_SUFFIX) this.#syncedSegments.push(parsed.offset);
     }
     this.#syncedSegments.sort(ascending);
-    if (this.#names.has(TRUNCATION_FILE)) this.#truncation = readTruncation(disk, directory);
-    this.#gaps = readGaps(disk, directory);
+    if (this.#names.has(TRUNCATION_CHECKPOINT_FILE))
+      this.#truncation = readTruncationCheckpoint(disk, directory);
+    this.#gaps = readCompactionGaps(disk, directory);
     const files = { snapshots: snapshots.sort(ascending), indexes: indexes.sort(ascending) };
     this.#snapshots = new ProducerSnapshots(directory, files, this.#deps);
-    this.#starts = new RecoveryStarts(directory, starts.sort(ascending), this.#deps);
+    this.#starts = new CrashRecoveryStartFiles(directory, starts.sort(ascending), this.#deps);
     return bases.sort(ascending);
   }
 
@@ -379,7 +384,7 @@ class Recovery {
   /**
    * Opens the log without scanning it. Undefined if the log is not as a clean shutdown leaves it.
    */
-  *#openClosed(bases: readonly Offset[]): Steps<RecoveredLog | undefined> {
+  *#openClosed(bases: readonly Offset[]): DiskIoSteps<RecoveredLog | undefined> {
     // Use the checkpointed recovery point as it is. A clean shutdown saves it after closing all
     // logs, so no truncation can have happened since.
     const { directory, recoveryPoint } = this.#options;
@@ -411,12 +416,12 @@ class Recovery {
 
   // --------------------------------------------------------------------------------- after a crash
 
-  *#scan(bases: readonly Offset[]): Steps<RecoveredLog> {
+  *#scan(bases: readonly Offset[]): DiskIoSteps<RecoveredLog> {
     const { directory } = this.#options;
     const { logger } = this.#deps;
     const { recoveryPoint } = this.#known;
     const segments = bases.map((base) => this.#segment(base));
-    const firstScanned = firstToScan(bases, recoveryPoint);
+    const firstScanned = firstSegmentToRecover(bases, recoveryPoint);
     const below = segments.slice(0, firstScanned);
     const first = adoptSealed(segments, firstScanned);
     yield* this.#checkSealed(below);
@@ -463,10 +468,14 @@ class Recovery {
   }
 
   /** Returns a visitor that adds the batches of `segment` to the epochs and the producer state. */
-  #replaying(segment: Segment, next: Segment | undefined): AcceptBatch {
+  #replaying(segment: Segment, next: Segment | undefined): ScannedBatchCallback {
     return (header, marker) => {
       if (!this.#acceptBatch(header, segment.nextOffset, next)) return false;
-      this.#producers.replay(header, storedIn(segment.baseOffset, marker), this.#replay);
+      this.#producers.replay(
+        header,
+        markerStoredInSegment(segment.baseOffset, marker),
+        this.#replay,
+      );
       return true;
     };
   }
@@ -483,7 +492,7 @@ class Recovery {
    * Uses the latest `.recovery` file to skip ahead in `segment`, the first segment to read. False
    * if there is none: the whole segment must be read.
    */
-  *#resume(segment: Segment, recoveryPoint: Offset): Steps<boolean> {
+  *#resume(segment: Segment, recoveryPoint: Offset): DiskIoSteps<boolean> {
     const start = yield* this.#starts.load(recoveryPoint);
     // Delete the `.recovery` files above the recovery point. They may describe records that have
     // since been truncated and replaced by others.
@@ -505,7 +514,7 @@ class Recovery {
    * Writes a producer snapshot at the end of a recovered segment, so that the state of the
    * segment's producers is not lost when retention deletes the segment.
    */
-  *#snapshotAt(end: Offset): Steps<void> {
+  *#snapshotAt(end: Offset): DiskIoSteps<void> {
     if (end < this.#replay.producers) return;
     const paths = yield* this.#snapshots.writeSteps(end, this.#producers);
     for (const path of paths) yield syncFileStep(this.#deps.disk, path);
@@ -520,14 +529,14 @@ class Recovery {
     const latest = this.#known.segment;
     for (const at of this.#syncedSegments) {
       if (at === latest && at <= end) continue;
-      this.#deps.disk.remove(`${directory}/${offsetFileName(at, SYNCED_SUFFIX)}`);
+      this.#deps.disk.remove(`${directory}/${offsetFileName(at, SYNCED_MARKER_FILE_SUFFIX)}`);
     }
   }
 
   /**
    * Checks that each segment ends where the next one starts. Otherwise synced records are missing.
    */
-  *#checkSealed(segments: readonly Segment[]): Steps<void> {
+  *#checkSealed(segments: readonly Segment[]): DiskIoSteps<void> {
     for (const segment of segments) {
       if (yield* segment.cutToNext()) continue;
       const message = `its batches do not end at offset ${segment.nextOffset}, where the next segment starts`;
@@ -547,7 +556,11 @@ class Recovery {
    * Examines the invalid bytes, if any, at which a segment's scan has stopped. Returns if they may
    * be truncated, as after an interrupted write. Throws if they are corruption.
    */
-  *#examineInvalidTail(segment: Segment, end: ScanEnd, next: Segment | undefined): Steps<void> {
+  *#examineInvalidTail(
+    segment: Segment,
+    end: BatchScanEnd,
+    next: Segment | undefined,
+  ): DiskIoSteps<void> {
     const fileBytes = segment.file().size();
     if (end.position === fileBytes) return;
     const expected = segment.nextOffset;
@@ -588,7 +601,7 @@ class Recovery {
     kept: Segment[],
     firstScanned: number,
     recoveryPoint: Offset,
-  ): Steps<void> {
+  ): DiskIoSteps<void> {
     const { directory } = this.#options;
     const dropped = found.slice(kept.length).reverse();
     for (const segment of dropped) segment.markDeleted();
@@ -598,7 +611,7 @@ class Recovery {
       if (isCut) segment.cutTail();
       // Always sync: the previous process may have created or truncated the file without syncing
       // it.
-      yield syncStep(segment.file());
+      yield fsyncOpenFileStep(segment.file());
       changed ||= isCut || segment.nextOffset > recoveryPoint || segment.sizeBytes === 0;
       if (segment === kept.at(-1)) continue;
       segment.seal();
@@ -610,10 +623,11 @@ class Recovery {
       // With recovery point 0 the log may never have been synced, so sync its `partition.metadata`
       // file too.
       const { disk, syncParent } = this.#deps;
-      if (recoveryPoint === ZERO) yield syncFileStep(disk, `${directory}/${METADATA_FILE}`);
+      if (recoveryPoint === ZERO)
+        yield syncFileStep(disk, `${directory}/${PARTITION_METADATA_FILE}`);
       yield syncDirectoryStep(disk, directory);
       yield {
-        ...syncDirectoryStep(disk, parentOf(directory)),
+        ...syncDirectoryStep(disk, parentDirectoryOf(directory)),
         ...(syncParent && { later: syncParent }),
       };
     } else if (this.#hasDropped || this.#snapshots.hasDropped) {
@@ -625,7 +639,7 @@ class Recovery {
   // ---------------------------------------------------------------------------- epochs and results
 
   /** Reads the epochs from the file. If it is missing or damaged, reads them from the batch headers. */
-  *#loadEpochs(segments: readonly Segment[]): Steps<void> {
+  *#loadEpochs(segments: readonly Segment[]): DiskIoSteps<void> {
     const { disk, logger } = this.#deps;
     const { directory } = this.#options;
     const hasFile = this.#names.has(EPOCH_FILE);
@@ -637,14 +651,18 @@ class Recovery {
     const epochs = this.#epochs;
     for (const segment of segments) {
       let end = segment.baseOffset;
-      yield* walkHeaders(segment, 0, ({ partitionLeaderEpoch: epoch, baseOffset, nextOffset }) => {
-        if (epoch < epochs.latestEpoch) {
-          const what = `the leader epoch decreases at offset ${baseOffset}`;
-          throw corruptionError(segment.path(LOG_SUFFIX), what);
-        }
-        epochs.begin(epoch, end);
-        end = nextOffset;
-      });
+      yield* walkBatchHeaders(
+        segment,
+        0,
+        ({ partitionLeaderEpoch: epoch, baseOffset, nextOffset }) => {
+          if (epoch < epochs.latestEpoch) {
+            const what = `the leader epoch decreases at offset ${baseOffset}`;
+            throw corruptionError(segment.path(LOG_SUFFIX), what);
+          }
+          epochs.begin(epoch, end);
+          end = nextOffset;
+        },
+      );
     }
   }
 
@@ -701,7 +719,7 @@ const ascending = (a: number, b: number): number => a - b;
  * `leader-epoch-checkpoint` may lack the epochs from when the log had only one segment
  * (`epoch-file.ts`), so they must be read from the batches.
  */
-export function firstToScan(bases: readonly Offset[], recoveryPoint: Offset): number {
+export function firstSegmentToRecover(bases: readonly Offset[], recoveryPoint: Offset): number {
   const last = bases.findLastIndex((base) => base < recoveryPoint);
   return Math.max(0, last);
 }

@@ -7,32 +7,32 @@ import type { Disk } from '@relevo/base/ports';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
-  SYNCED_SUFFIX,
+  SYNCED_MARKER_FILE_SUFFIX,
   TEMPORARY_SUFFIX,
   parseOffsetFileName,
 } from '../files/file-names.ts';
-import { YIELD_STEP, syncDirectoryStep, syncStep } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
-import { parentOf } from '../files/checkpoint-file.ts';
+import { YIELD_STEP, syncDirectoryStep, fsyncOpenFileStep } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
+import { parentDirectoryOf } from '../files/checkpoint-file.ts';
 
 const COPY_BYTES = 2 ** 20;
 
 /** Changes no file's content. Throws a DiskError, also if a sector cannot be read. */
-export function* refreshFiles(disk: Disk, directory: string): Steps<void> {
+export function* rewriteLogFilesInPlace(disk: Disk, directory: string): DiskIoSteps<void> {
   const files = disk
     .list(directory)
     .filter((entry) => !entry.directory)
     .filter(({ name }) => !name.endsWith(DELETED_SUFFIX) && !name.endsWith(TEMPORARY_SUFFIX))
     .map(({ name }) => ({ name, ...parseOffsetFileName(name) }));
-  const synced = files.findLast(({ suffix }) => suffix === SYNCED_SUFFIX)?.offset ?? 0;
+  const synced = files.findLast(({ suffix }) => suffix === SYNCED_MARKER_FILE_SUFFIX)?.offset ?? 0;
   for (const { name, suffix, offset = 0 } of files) {
     if (suffix !== LOG_SUFFIX || offset >= synced) yield* refresh(disk, `${directory}/${name}`);
   }
   yield syncDirectoryStep(disk, directory);
-  yield syncDirectoryStep(disk, parentOf(directory));
+  yield syncDirectoryStep(disk, parentDirectoryOf(directory));
 }
 
-function* refresh(disk: Disk, path: string): Steps<void> {
+function* refresh(disk: Disk, path: string): DiskIoSteps<void> {
   const aside = path + TEMPORARY_SUFFIX;
   const from = disk.open(path, 'readOnly');
   try {
@@ -47,7 +47,7 @@ function* refresh(disk: Disk, path: string): Steps<void> {
       }
       // Retention counts from this time if a segment has no timestamps.
       if (from.modifiedMs !== undefined) to.setModifiedMs?.(from.modifiedMs());
-      yield syncStep(to);
+      yield fsyncOpenFileStep(to);
     } finally {
       to.close();
     }

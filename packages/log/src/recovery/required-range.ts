@@ -21,9 +21,9 @@
  * Above these offsets nothing is known: a missing end looks like one that a power cut removed.
  */
 import type { Offset } from '@relevo/base/ids';
-import type { Truncation } from './recovery-point.ts';
+import type { UncheckpointedTruncation } from './recovery-point.ts';
 
-export interface ExtentFacts {
+export interface RequiredOffsetRangeInputs {
   /** The log start offset from the data directory's checkpoints. Undefined if unknown. */
   readonly logStart: Offset | undefined;
   readonly recoveryPoint: Offset | undefined;
@@ -34,7 +34,7 @@ export interface ExtentFacts {
    */
   readonly syncedSegment: Offset | undefined;
   /** A truncation that is in progress, or done but not in the checkpoints yet. */
-  readonly truncation: Truncation | undefined;
+  readonly truncation: UncheckpointedTruncation | undefined;
 }
 
 export interface RequiredOffsetRange {
@@ -51,7 +51,7 @@ export interface RequiredOffsetRange {
   readonly segment: Offset | undefined;
 }
 
-export function requiredOffsetRange(facts: ExtentFacts): RequiredOffsetRange {
+export function requiredOffsetRange(facts: RequiredOffsetRangeInputs): RequiredOffsetRange {
   const { truncation, syncedSegment } = facts;
   const mayLackFrom = truncation?.to ?? Infinity;
   const start = truncation?.isEmptied === true ? undefined : facts.logStart;

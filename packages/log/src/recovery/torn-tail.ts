@@ -18,7 +18,7 @@ import {
   baseOffsetAt,
   nextOffsetAt,
   readBatchHeader,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import { setInt64 } from '@relevo/record/ints';
 import { verifyCrc } from '@relevo/record/validate';
@@ -26,8 +26,8 @@ import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, DiskFile } from '@relevo/base/ports';
 import { FileWindow } from '../segment/batch-scan.ts';
 import type { CompactionGaps } from '../files/gaps.ts';
-import { YIELD_STEP, runNow } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
+import { YIELD_STEP, runStepsBlocking } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
 
 const SECTOR_BYTES = 512;
 /**
@@ -60,13 +60,13 @@ export interface BadBatch {
   readonly crc32c: Crc32c;
 }
 
-export type TailVerdict = 'torn' | 'damaged';
+export type InvalidLogTailVerdict = 'torn' | 'damaged';
 
 /** Like `classifyInvalidTailSteps`, but blocking. */
-export const classifyInvalidTail = (bad: BadBatch): TailVerdict =>
-  runNow(classifyInvalidTailSteps(bad));
+export const classifyInvalidTail = (bad: BadBatch): InvalidLogTailVerdict =>
+  runStepsBlocking(classifyInvalidTailSteps(bad));
 
-export function* classifyInvalidTailSteps(bad: BadBatch): Steps<TailVerdict> {
+export function* classifyInvalidTailSteps(bad: BadBatch): DiskIoSteps<InvalidLogTailVerdict> {
   const window = new FileWindow(bad.file, bad.fileBytes);
   const stated = yield* statedEnd(bad, window);
   if (stated !== undefined && stated <= bad.fileBytes) {
@@ -80,7 +80,7 @@ export function* classifyInvalidTailSteps(bad: BadBatch): Steps<TailVerdict> {
 }
 
 /** Returns a byte range of the file. If it is not in memory yet, first yields a read for the caller to run. */
-function* viewOf(window: FileWindow, position: number, length: number): Steps<Uint8Array> {
+function* viewOf(window: FileWindow, position: number, length: number): DiskIoSteps<Uint8Array> {
   const missing = window.missing(position, length, WINDOW_BYTES);
   if (missing !== undefined) yield missing;
   return window.view(position, length, WINDOW_BYTES);
@@ -90,17 +90,17 @@ function* viewOf(window: FileWindow, position: number, length: number): Steps<Ui
  * Where the batch ends according to its header. Undefined if the header is missing or obviously
  * wrong.
  */
-function* statedEnd(bad: BadBatch, window: FileWindow): Steps<number | undefined> {
+function* statedEnd(bad: BadBatch, window: FileWindow): DiskIoSteps<number | undefined> {
   const header = yield* viewOf(window, bad.position, BATCH_OVERHEAD);
   if (header.length < BATCH_OVERHEAD || header[MAGIC_AT] !== MAGIC) return undefined;
-  const size = sizeInBytesAt(header);
+  const size = batchSizeAt(header);
   const isNext = bad.gaps.allow(bad.expected, baseOffsetAt(header), nextOffsetAt(header));
   if (!isNext || size < BATCH_OVERHEAD) return undefined;
   return bad.position + size;
 }
 
 /** Whether the rest of the file matches the batch's CRC. If so, the batch is complete but its length is corrupt. */
-function* isWhole(bad: BadBatch, window: FileWindow): Steps<boolean> {
+function* isWhole(bad: BadBatch, window: FileWindow): DiskIoSteps<boolean> {
   const rest = bad.fileBytes - bad.position;
   // Too small or too large for a batch.
   if (rest < BATCH_OVERHEAD || rest > PLAUSIBLE_BATCH_BYTES_MAX) return false;
@@ -109,7 +109,7 @@ function* isWhole(bad: BadBatch, window: FileWindow): Steps<boolean> {
 }
 
 /** The position of the next valid batch that can belong to this log. */
-function* findNextBatch(bad: BadBatch, window: FileWindow): Steps<number | undefined> {
+function* findNextBatch(bad: BadBatch, window: FileWindow): DiskIoSteps<number | undefined> {
   const probe = new FileWindow(bad.file, bad.fileBytes);
   const last = bad.fileBytes - BATCH_OVERHEAD;
   for (let from = bad.position + 1; from <= last;) {
@@ -128,7 +128,7 @@ function* findNextBatch(bad: BadBatch, window: FileWindow): Steps<number | undef
 }
 
 function mayBeNext(bad: BadBatch, header: Uint8Array, at: number): boolean {
-  const size = sizeInBytesAt(header);
+  const size = batchSizeAt(header);
   if (size < BATCH_OVERHEAD || size > Math.min(PLAUSIBLE_BATCH_BYTES_MAX, bad.fileBytes - at))
     return false;
   const offset = baseOffsetAt(header);
@@ -142,12 +142,12 @@ function mayBeNext(bad: BadBatch, header: Uint8Array, at: number): boolean {
   }
 }
 
-function* isIntact(bad: BadBatch, probe: FileWindow, at: number): Steps<boolean> {
-  const size = sizeInBytesAt(yield* viewOf(probe, at, BATCH_OVERHEAD));
+function* isIntact(bad: BadBatch, probe: FileWindow, at: number): DiskIoSteps<boolean> {
+  const size = batchSizeAt(yield* viewOf(probe, at, BATCH_OVERHEAD));
   return verifyCrc(yield* viewOf(probe, at, size), 0, size, bad.crc32c);
 }
 
-function* lacksSector(bad: BadBatch, window: FileWindow, end: number): Steps<boolean> {
+function* lacksSector(bad: BadBatch, window: FileWindow, end: number): DiskIoSteps<boolean> {
   const { position } = bad;
   if (isZero(yield* viewOf(window, position, TELLING_ZEROS))) return true;
   let sectors = 0;

@@ -10,12 +10,12 @@ import {
   MAGIC_AT,
   baseOffsetAt,
   nextOffsetAt,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import type { Segment } from '../segment/segment.ts';
-import { validateStoredBatch, mayFollow } from '../segment/stored-batch.ts';
-import type { BatchCheck } from '../segment/stored-batch.ts';
-import { isUnreadable } from '../files/log-error.ts';
+import { validateStoredBatch, isPlausibleBaseOffset } from '../segment/stored-batch.ts';
+import type { BatchValidationContext } from '../segment/stored-batch.ts';
+import { isUnreadableDiskError } from '../files/log-error.ts';
 
 const WINDOW_BYTES = 2 ** 18;
 /** After a failed read, the same range of the file is read again in pages of this size. */
@@ -38,11 +38,11 @@ export class IntactBatches {
   /** The end of the segment when this object was created. */
   readonly end: BatchBoundary;
   readonly #segment: Segment;
-  readonly #check: BatchCheck;
+  readonly #check: BatchValidationContext;
   #window: Uint8Array = new Uint8Array(0);
   #windowAt = 0;
 
-  constructor(segment: Segment, check: BatchCheck) {
+  constructor(segment: Segment, check: BatchValidationContext) {
     this.end = { position: segment.sizeBytes, offset: segment.nextOffset };
     this.#segment = segment;
     this.#check = check;
@@ -52,11 +52,11 @@ export class IntactBatches {
   async at({ position, offset }: BatchBoundary): Promise<Uint8Array | undefined> {
     const header = await this.bytes(position, BATCH_OVERHEAD);
     if (header.length < BATCH_OVERHEAD) return undefined;
-    const size = sizeInBytesAt(header, 0);
+    const size = batchSizeAt(header, 0);
     if (size < BATCH_OVERHEAD || size > this.end.position - position) return undefined;
     if (nextOffsetAt(header, 0) > this.end.offset) return undefined;
     const bytes = await this.bytes(position, size + LOG_OVERHEAD);
-    if (!mayFollow(offset, bytes, 0, size, this.#segment.gaps)) return undefined;
+    if (!isPlausibleBaseOffset(offset, bytes, 0, size, this.#segment.gaps)) return undefined;
     return validateStoredBatch(bytes, 0, size, this.#check) === undefined
       ? bytes.subarray(0, size)
       : undefined;
@@ -70,7 +70,7 @@ export class IntactBatches {
       if (batch === undefined) {
         place = await this.search({ ...place, position: place.position + 1 });
       } else {
-        place = boundaryAfter(place, batch);
+        place = batchBoundaryAfter(place, batch);
         yield { batch, end: place, followsDamage };
       }
       followsDamage = batch === undefined;
@@ -104,7 +104,7 @@ export class IntactBatches {
   async #isConfirmed(found: BatchBoundary): Promise<boolean> {
     const batch = await this.at(found);
     if (batch === undefined) return false;
-    const { position, offset } = boundaryAfter(found, batch);
+    const { position, offset } = batchBoundaryAfter(found, batch);
     const next = await this.bytes(position, BATCH_OVERHEAD);
     if (next.length < BATCH_OVERHEAD) return next.length === 0 && offset === this.end.offset;
     return this.#segment.gaps.allow(offset, baseOffsetAt(next, 0), nextOffsetAt(next, 0));
@@ -130,7 +130,7 @@ export class IntactBatches {
     try {
       into.set(await this.#segment.file().read(position, into.length));
     } catch (error) {
-      if (!isUnreadable(error)) throw error;
+      if (!isUnreadableDiskError(error)) throw error;
       if (error.code !== 'IO' || into.length <= PAGE_BYTES) return;
       for (let at = 0; at < into.length; at += PAGE_BYTES) {
         await this.#fill(into.subarray(at, at + PAGE_BYTES), position + at);
@@ -140,7 +140,7 @@ export class IntactBatches {
 }
 
 /** The file position and offset just after `batch`, given those at which it starts (`before`). */
-export const boundaryAfter = (before: BatchBoundary, batch: Uint8Array): BatchBoundary => ({
+export const batchBoundaryAfter = (before: BatchBoundary, batch: Uint8Array): BatchBoundary => ({
   position: before.position + batch.length,
   offset: nextOffsetAt(batch, 0),
 });

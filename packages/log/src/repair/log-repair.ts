@@ -21,13 +21,13 @@ import type { LogCompaction } from '../compaction/log-compaction.ts';
 import { LogError, lacksDescriptors } from '../files/log-error.ts';
 import type { LogReads } from '../segment/log-reads.ts';
 import type { OffsetRange } from './offset-ranges.ts';
-import { PeerBatches } from './peer-batches.ts';
+import { RepairPeerBatches } from './peer-batches.ts';
 import type { RepairPeer, ReplicaBatches } from './peer-batches.ts';
-import type { PeerRange } from './peer-range.ts';
-import { SegmentCopy } from './segment-copy.ts';
-import type { CopyEnd, CopyStop } from './segment-copy.ts';
+import type { RepairPeerRange } from './peer-range.ts';
+import { SegmentRepairCopy } from './segment-copy.ts';
+import type { SegmentCopyOutcome, SegmentRepairStuckPoint } from './segment-copy.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchCheck } from '../segment/stored-batch.ts';
+import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
 /** The size limit for an answer to a peer that repairs its log, unless one batch is larger. */
 const ANSWER_BYTES = 2 ** 18;
@@ -48,7 +48,7 @@ export type RepairOutcome =
 
 const INTERRUPTED: RepairOutcome = { kind: 'interrupted' };
 const INCOMPLETE: RepairOutcome = { kind: 'incomplete' };
-const FAILURES: Readonly<Record<Exclude<CopyEnd, 'done'>, RepairOutcome>> = {
+const FAILURES: Readonly<Record<Exclude<SegmentCopyOutcome, 'done'>, RepairOutcome>> = {
   interrupted: INTERRUPTED,
   incomplete: INCOMPLETE,
   differs: { kind: 'impossible', why: 'the batches of the other replicas do not fit this log' },
@@ -60,7 +60,7 @@ type Found = Pick<ReplicaBatches, 'batches' | 'damagedTo'>;
 /** The damaged records of a segment that the last repair could not get from any peer. */
 interface Missing {
   readonly generation: number;
-  readonly stop: CopyStop;
+  readonly stop: SegmentRepairStuckPoint;
   readonly ranges: readonly OffsetRange[];
 }
 
@@ -188,7 +188,7 @@ export class LogRepair {
     return { batches: NO_BYTES, damagedTo: own.end.offset };
   }
 
-  get #check(): BatchCheck {
+  get #check(): BatchValidationContext {
     return { crc32c: this.#host.deps.crc32c, epochAt: (offset) => this.#host.epochAt(offset) };
   }
 
@@ -202,7 +202,7 @@ export class LogRepair {
     const own = new IntactBatches(segment, this.#check);
     const { place, inRange } = missing.stop;
     if ((await own.at(place)) !== undefined) return false;
-    const batch = await new PeerBatches(peers, own, segment.gaps, this.#check).at(place);
+    const batch = await new RepairPeerBatches(peers, own, segment.gaps, this.#check).at(place);
     if (batch !== 'differs' || inRange === undefined) return batch === 'none';
     return (await inRange.range.at(inRange.offset, peers)) === 'none';
   }
@@ -225,7 +225,7 @@ export class LogRepair {
     });
     const generation = this.#host.generation();
     const isChangeable = (): boolean => segment.nextOffset <= this.#compaction.changeableBelow;
-    const copy = new SegmentCopy({
+    const copy = new SegmentRepairCopy({
       segment,
       peers,
       file,
@@ -263,7 +263,7 @@ export class LogRepair {
    * Updates `compaction-checkpoint` before the repaired segment is installed, because batches from
    * other replicas may be compacted further, or less far, than this log.
    */
-  async #makeReadyFor({ limits, compactedToMax }: PeerRange): Promise<void> {
+  async #makeReadyFor({ limits, compactedToMax }: RepairPeerRange): Promise<void> {
     const { gapsFile } = this.#host;
     await gapsFile.raiseLimits(limits);
     await gapsFile.noteCompacted(Math.min(gapsFile.gaps.compactedTo, compactedToMax) as Offset);

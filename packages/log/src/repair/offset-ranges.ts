@@ -22,5 +22,5 @@ export function addRange(ranges: OffsetRange[], from: Offset, to: Offset): void 
 }
 
 /** Formats offset ranges for a message, for example `3, 20 to 39`. */
-export const rangesText = (ranges: readonly OffsetRange[]): string =>
+export const formatOffsetRangeList = (ranges: readonly OffsetRange[]): string =>
   ranges.map(({ from, to }) => (to === from + 1 ? `${from}` : `${from} to ${to - 1}`)).join(', ');

@@ -13,7 +13,7 @@ import {
   baseOffsetAt,
   leaderEpochAt,
   nextOffsetAt,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import { uint32At } from '@relevo/record/ints';
 import { CompactionGaps } from '../files/gaps.ts';
@@ -21,7 +21,7 @@ import type { BatchBoundary, IntactBatches } from './intact-batches.ts';
 import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { validateStoredBatch } from '../segment/stored-batch.ts';
-import type { BatchCheck } from '../segment/stored-batch.ts';
+import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
 const CRC_END = CRC_AT + 4;
 
@@ -56,11 +56,11 @@ export interface RepairPeer {
   read(from: Offset): Promise<ReplicaBatches | undefined>;
 }
 
-export class PeerBatches {
+export class RepairPeerBatches {
   readonly #peers: readonly RepairPeer[];
   readonly #own: IntactBatches;
   readonly #gaps: CompactionGaps;
-  readonly #check: BatchCheck;
+  readonly #check: BatchValidationContext;
   /** Batches that were already fetched from another replica, and that the repair has not used yet. */
   #rest: ReplicaBatches | undefined;
 
@@ -68,7 +68,7 @@ export class PeerBatches {
     peers: readonly RepairPeer[],
     own: IntactBatches,
     gaps: CompactionGaps,
-    check: BatchCheck,
+    check: BatchValidationContext,
   ) {
     this.#peers = peers;
     this.#own = own;
@@ -106,7 +106,7 @@ export class PeerBatches {
         if (answer === undefined) continue;
         if (answer.damagedTo > at) damagedTo = Math.min(damagedTo, answer.damagedTo) as Offset;
         const gaps = new CompactionGaps({ below: answer.gapsBelow });
-        for (const { batch } of agreeingBatches(answer.batches, this.#check)) {
+        for (const { batch } of consistentReplicaBatches(answer.batches, this.#check)) {
           const next = nextOffsetAt(batch, 0);
           if (gaps.allow(intactTo, baseOffsetAt(batch, 0), next)) intactTo = next;
         }
@@ -120,7 +120,7 @@ export class PeerBatches {
   async #take(answer: ReplicaBatches, place: BatchBoundary): Promise<Uint8Array | undefined> {
     const { end } = this.#own;
     const isCompacted = place.offset < Math.max(answer.gapsBelow, this.#gaps.below);
-    for (const { batch, rest } of agreeingBatches(answer.batches, this.#check)) {
+    for (const { batch, rest } of consistentReplicaBatches(answer.batches, this.#check)) {
       const next = nextOffsetAt(batch, 0);
       if (!this.#gaps.allow(place.offset, baseOffsetAt(batch, 0), next)) continue;
       if (next > end.offset || place.position + batch.length > end.position) continue;
@@ -141,12 +141,12 @@ export class PeerBatches {
  * Yields the batches that another replica has sent. Stops at the first batch that is invalid, or
  * whose leader epoch differs from the local log's epoch at that offset.
  */
-export function* agreeingBatches(
+export function* consistentReplicaBatches(
   bytes: Uint8Array,
-  check: BatchCheck,
+  check: BatchValidationContext,
 ): Generator<{ batch: Uint8Array; rest: Uint8Array }> {
   for (let rest = bytes; rest.length >= BATCH_OVERHEAD;) {
-    const size = sizeInBytesAt(rest, 0);
+    const size = batchSizeAt(rest, 0);
     if (size < BATCH_OVERHEAD || size > rest.length) return;
     if (validateStoredBatch(rest, 0, size, check) !== undefined) return;
     if (leaderEpochAt(rest) !== check.epochAt(nextOffsetAt(rest, 0) - 1)) return;

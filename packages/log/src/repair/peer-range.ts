@@ -16,14 +16,14 @@ import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, baseOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { withoutRecords } from '../compaction/compacted-batch.ts';
-import { CompactionGaps, higherLimits } from '../files/gaps.ts';
-import type { GapLimits } from '../files/gaps.ts';
+import { batchWithHeaderOnly } from '../compaction/compacted-batch.ts';
+import { CompactionGaps, maxCompactionGapLimits } from '../files/gaps.ts';
+import type { CompactionGapLimits } from '../files/gaps.ts';
 import type { OpenTransactions } from './open-transactions.ts';
-import { agreeingBatches } from './peer-batches.ts';
+import { consistentReplicaBatches } from './peer-batches.ts';
 import type { CompactionState, RepairPeer } from './peer-batches.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchCheck } from '../segment/stored-batch.ts';
+import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
 /**
  * Another replica's reply to a request for its batches from offset `start` on. The repair has
@@ -40,13 +40,13 @@ interface Answer {
   readonly kept: Set<Offset>;
 }
 
-export class PeerRange {
+export class RepairPeerRange {
   /**
    * The offsets below which the fetched data may lack batches, transaction markers or tombstones,
    * because another replica has compacted it. They must be saved before the repaired segment is
    * used.
    */
-  limits: GapLimits = higherLimits(new CompactionGaps(), {});
+  limits: CompactionGapLimits = maxCompactionGapLimits(new CompactionGaps(), {});
   /**
    * After the repair, compaction must resume at this offset or earlier. The batches copied from
    * other replicas may still contain records that this log had already compacted away.
@@ -55,10 +55,10 @@ export class PeerRange {
   readonly #end: Offset;
   readonly #own: CompactionGaps;
   readonly #open: OpenTransactions;
-  readonly #check: BatchCheck;
+  readonly #check: BatchValidationContext;
   #answer: Answer | undefined;
 
-  constructor(segment: Segment, open: OpenTransactions, check: BatchCheck) {
+  constructor(segment: Segment, open: OpenTransactions, check: BatchValidationContext) {
     this.#end = segment.nextOffset;
     this.#own = segment.gaps;
     this.#open = open;
@@ -95,7 +95,7 @@ export class PeerRange {
 
   async #take(answer: Answer): Promise<Uint8Array | undefined> {
     const { offset: from, compaction: peer, gaps } = answer;
-    const [first] = agreeingBatches(answer.rest, this.#check);
+    const [first] = consistentReplicaBatches(answer.rest, this.#check);
     if (first === undefined) return undefined;
     const { baseOffset, nextOffset, maxTimestamp } = readBatchHeader(first.batch);
     if (!gaps.allow(from, baseOffset, nextOffset)) return undefined;
@@ -108,7 +108,7 @@ export class PeerRange {
       this.#fits(peer, from, header) && (!mayLackMarkers || (await this.#hasMarkers(answer)));
     if (!fits) return undefined;
     const within = (below: number): number => (below > from ? Math.min(below, to) : 0);
-    this.limits = higherLimits(this.limits, {
+    this.limits = maxCompactionGapLimits(this.limits, {
       below: within(gaps.below),
       markersRemovedBelow: within(peer.markersRemovedBelow),
       tombstonesRemovedBelow: within(peer.tombstonesRemovedBelow),
@@ -163,6 +163,10 @@ export class PeerRange {
     builder.append(null, null, NO_HEADERS, 0);
     const leaderEpoch = epochAt(baseOffset) as LeaderEpoch;
     const batch = builder.build({ baseOffset, leaderEpoch }, crc32c);
-    return withoutRecords(batch, { ...readBatchHeader(batch), maxTimestamp: timestampMs }, crc32c);
+    return batchWithHeaderOnly(
+      batch,
+      { ...readBatchHeader(batch), maxTimestamp: timestampMs },
+      crc32c,
+    );
   }
 }

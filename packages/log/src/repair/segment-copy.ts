@@ -7,24 +7,24 @@ import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import { SEGMENT_BYTES_MAX } from '../segment/compacted-file.ts';
 import type { CompactedFile } from '../segment/compacted-file.ts';
 import type { FreeSpace } from '../files/free-space.ts';
-import { IntactBatches, boundaryAfter } from './intact-batches.ts';
+import { IntactBatches, batchBoundaryAfter } from './intact-batches.ts';
 import type { BatchBoundary } from './intact-batches.ts';
 import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { OpenTransactions } from './open-transactions.ts';
-import { PeerBatches, isDamagedCopyOf } from './peer-batches.ts';
+import { RepairPeerBatches, isDamagedCopyOf } from './peer-batches.ts';
 import type { RepairPeer } from './peer-batches.ts';
-import { PeerRange } from './peer-range.ts';
+import { RepairPeerRange } from './peer-range.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { BatchCheck } from '../segment/stored-batch.ts';
+import type { BatchValidationContext } from '../segment/stored-batch.ts';
 
-export interface SegmentCopyOptions {
+export interface SegmentRepairCopyOptions {
   readonly segment: Segment;
   /** The segments before the damaged one. */
   readonly earlier: readonly Segment[];
   readonly peers: readonly RepairPeer[];
   readonly file: CompactedFile;
-  readonly check: BatchCheck;
+  readonly check: BatchValidationContext;
   readonly space: FreeSpace | undefined;
   /** Returns false if the log has changed since the repair began. */
   readonly isCurrent: () => boolean;
@@ -35,10 +35,10 @@ export interface SegmentCopyOptions {
   readonly isChangeable: () => boolean;
 }
 
-export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLarge';
+export type SegmentCopyOutcome = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLarge';
 
 /** Where the repair of a segment got stuck, because no other replica could supply a damaged batch. */
-export interface CopyStop {
+export interface SegmentRepairStuckPoint {
   /** The file position and offset of the first damaged batch that the repair could not replace. */
   readonly place: BatchBoundary;
   /**
@@ -46,33 +46,33 @@ export interface CopyStop {
    * log. `range` is the state of that fetch, and `offset` is the first offset that no replica could
    * supply.
    */
-  readonly inRange?: { readonly range: PeerRange; readonly offset: Offset };
+  readonly inRange?: { readonly range: RepairPeerRange; readonly offset: Offset };
 }
 
-export class SegmentCopy {
+export class SegmentRepairCopy {
   /**
    * The offset ranges that the repair has fetched from other replicas. `fetchedBytes` is their
    * total size.
    */
   readonly fetched: OffsetRange[] = [];
   fetchedBytes = 0;
-  stop: CopyStop | undefined;
+  stop: SegmentRepairStuckPoint | undefined;
   readonly missing: OffsetRange[] = [];
   /**
    * Fetches replacement batches from replicas that are compacted differently than this log. It is
    * created only if no replica has an identical copy of a damaged batch.
    */
-  range: PeerRange | undefined;
-  readonly #options: SegmentCopyOptions;
+  range: RepairPeerRange | undefined;
+  readonly #options: SegmentRepairCopyOptions;
   readonly #own: IntactBatches;
-  readonly #others: PeerBatches;
+  readonly #others: RepairPeerBatches;
   readonly #open: OpenTransactions;
 
-  constructor(options: SegmentCopyOptions) {
+  constructor(options: SegmentRepairCopyOptions) {
     const { segment, earlier, peers, check } = options;
     this.#options = options;
     this.#own = new IntactBatches(segment, check);
-    this.#others = new PeerBatches(peers, this.#own, segment.gaps, check);
+    this.#others = new RepairPeerBatches(peers, this.#own, segment.gaps, check);
     this.#open = new OpenTransactions(earlier, check);
   }
 
@@ -80,7 +80,7 @@ export class SegmentCopy {
    * Fills the new file with the segment's batches. After a batch that no replica has, it stops
    * writing and only finds out what else is missing.
    */
-  async run(): Promise<CopyEnd> {
+  async run(): Promise<SegmentCopyOutcome> {
     const { segment, isCurrent } = this.#options;
     const { end } = this.#own;
     let place: BatchBoundary = { position: 0, offset: segment.baseOffset };
@@ -92,11 +92,11 @@ export class SegmentCopy {
         if (!this.#hasRoomFor(batch)) return 'tooLarge';
         if (intact === undefined) this.#noteFetched(place.offset, batch);
         if (this.stop === undefined) await this.#add(batch, true);
-        place = boundaryAfter(place, batch);
+        place = batchBoundaryAfter(place, batch);
         continue;
       }
       const triesRange = batch === 'differs' && this.stop === undefined;
-      const next: BatchBoundary | CopyEnd = triesRange
+      const next: BatchBoundary | SegmentCopyOutcome = triesRange
         ? await this.#copyRange(place)
         : 'incomplete';
       if (next === 'incomplete') place = await this.#skip(place);
@@ -112,9 +112,9 @@ export class SegmentCopy {
    * batch equals an intact local batch, which shows that the local file can be trusted again.
    * Returns the position and offset from which to continue copying the local file.
    */
-  async #copyRange(damage: BatchBoundary): Promise<BatchBoundary | CopyEnd> {
+  async #copyRange(damage: BatchBoundary): Promise<BatchBoundary | SegmentCopyOutcome> {
     const { segment, peers, check, isCurrent, isChangeable } = this.#options;
-    const range = (this.range ??= new PeerRange(segment, this.#open, check));
+    const range = (this.range ??= new RepairPeerRange(segment, this.#open, check));
     const intact = this.#own.from(damage);
     let own = (await intact.next()).value;
     const ownAt = async (baseOffset: Offset): Promise<typeof own> => {

@@ -8,10 +8,10 @@ import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { verifyCrc } from '@relevo/record/validate';
 import type { Crc32c, DiskFile } from '@relevo/base/ports';
-import { markerOf, mayBeMarker } from './markers.ts';
+import { decodeTransactionMarkerAt, mayBeTransactionMarker } from './markers.ts';
 import type { TransactionMarker } from './markers.ts';
-import { YIELD_STEP, SHORT_READ_BYTES, runNow } from '../files/steps.ts';
-import type { Step, Steps } from '../files/steps.ts';
+import { YIELD_STEP, SHORT_READ_BYTES, runStepsBlocking } from '../files/steps.ts';
+import type { DiskIoStep, DiskIoSteps } from '../files/steps.ts';
 
 const WINDOW_BYTES = 65_536;
 const CRC_WINDOW_BYTES = 2 ** 20;
@@ -54,7 +54,7 @@ export class FileWindow {
    * Returns a disk read, for the caller to run, that makes this byte range available to `view`.
    * Undefined if the bytes are already in memory.
    */
-  missing(position: number, length: number, readAhead: number): Step | undefined {
+  missing(position: number, length: number, readAhead: number): DiskIoStep | undefined {
     const wanted = Math.min(length, this.end - position);
     if (wanted <= 0) return undefined;
     if (position >= this.#start && position + wanted <= this.#start + this.#length)
@@ -78,7 +78,7 @@ export class FileWindow {
   }
 }
 
-export interface ScanOptions {
+export interface BatchScanOptions {
   readonly file: DiskFile;
   readonly from: number;
   readonly to: number;
@@ -89,7 +89,7 @@ export interface ScanOptions {
 }
 
 /** Where a scan ended: at `to`, where the visitor stopped it, or at invalid bytes. */
-export interface ScanEnd {
+export interface BatchScanEnd {
   readonly position: number;
   readonly error?: BatchError;
 }
@@ -100,12 +100,15 @@ type Visit = (
   marker: TransactionMarker | undefined,
 ) => boolean | void;
 
-/** Like `scanSteps`, but blocking. */
-export const scanBatches = (options: ScanOptions, visit: Visit): ScanEnd =>
-  runNow(scanSteps(options, visit));
+/** Like `scanBatchesSteps`, but blocking. */
+export const scanBatches = (options: BatchScanOptions, visit: Visit): BatchScanEnd =>
+  runStepsBlocking(scanBatchesSteps(options, visit));
 
 /** Calls `visit` for every batch in order. If it returns false, the scan ends before that batch. */
-export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
+export function* scanBatchesSteps(
+  options: BatchScanOptions,
+  visit: Visit,
+): DiskIoSteps<BatchScanEnd> {
   const { file, from, to, crc32c, markerCrc32c } = options;
   const window = new FileWindow(file, to);
   let position = from;
@@ -128,7 +131,7 @@ export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
       if (error instanceof BatchError) return { position, error };
       throw error;
     }
-    const check = crc32c ?? (mayBeMarker(header) ? markerCrc32c : undefined);
+    const check = crc32c ?? (mayBeTransactionMarker(header) ? markerCrc32c : undefined);
     let marker: TransactionMarker | undefined;
     if (check !== undefined) {
       const size = header.sizeInBytes;
@@ -139,7 +142,7 @@ export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
         const error = new BatchError('BAD_CRC', `CRC mismatch in a batch of ${size} bytes`);
         return { position, error };
       }
-      marker = markerOf(header, bytes);
+      marker = decodeTransactionMarkerAt(header, bytes);
     }
     if (visit(header, position, marker) === false) return { position };
     if (crc32c === undefined) {

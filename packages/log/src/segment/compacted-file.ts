@@ -5,7 +5,7 @@
 import type { Offset } from '@relevo/base/ids';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import { overwrite } from '../files/checkpoint-file.ts';
+import { overwriteFileAndKeepOpen } from '../files/checkpoint-file.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
 
 /** Size of the write buffer, which collects small batches into one write. */
@@ -59,7 +59,7 @@ export class CompactedFile {
     this.path = path;
     this.#disk = disk;
     this.indexes = new SegmentIndexes(baseOffset, indexIntervalBytes);
-    this.#file = overwrite(disk, path, new Uint8Array(0));
+    this.#file = overwriteFileAndKeepOpen(disk, path, new Uint8Array(0));
   }
 
   get sizeBytes(): number {

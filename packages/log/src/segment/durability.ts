@@ -4,15 +4,15 @@
  * offset counts as synced when all are done.
  *
  * Small appends are also copied to the broker's shared write-ahead journal. If they are the only
- * pending changes, only the journal is synced, usually in a `JournalRound` together with other logs.
+ * pending changes, only the journal is synced, usually in a `JournalSyncRound` together with other logs.
  */
 import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
-import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
-import { METADATA_FILE } from '../files/file-names.ts';
+import { parentDirectoryOf, syncFileNow } from '../files/checkpoint-file.ts';
+import { PARTITION_METADATA_FILE } from '../files/file-names.ts';
 import {
   isDiskError,
   diskFullError,
@@ -21,13 +21,13 @@ import {
 } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
-import type { JournalRound } from '../journal/journal-round.ts';
-import { retryingOpens } from '../files/descriptor-reserve.ts';
+import type { JournalSyncRound } from '../journal/journal-round.ts';
+import { retryOnDescriptorShortage } from '../files/descriptor-reserve.ts';
 
 export interface DurabilityDeps {
   readonly journal?: JournalAccount | undefined;
   /**
-   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeBuffered`.
+   * Writes the appends that are buffered in memory to the active segment; see `LogSharedState.writeBuffered`.
    */
   readonly writeBuffered?: (() => void) | undefined;
   /**
@@ -51,7 +51,7 @@ const NONE: readonly never[] = [];
 const including = <Item>(items: readonly Item[], item: Item): readonly Item[] =>
   items.includes(item) ? items : [...items, item];
 
-export class Durability {
+export class LogDurability {
   readonly #disk: Disk;
   readonly #directory: string;
   #segments: readonly Segment[] = NONE;
@@ -68,7 +68,7 @@ export class Durability {
   #end: Offset;
   /** Everything below this offset will be durable when the sync in progress has finished. */
   #runEnd: Offset;
-  /** Everything below this offset will be durable when the log's `JournalRound` has finished. */
+  /** Everything below this offset will be durable when the log's `JournalSyncRound` has finished. */
   #roundEnd: Offset;
   /** Segments that were truncated since the last `run` began. */
   #truncated: readonly Segment[] = NONE;
@@ -190,7 +190,7 @@ export class Durability {
 
   /** Records that the log's directory and its metadata file were created and must be synced. */
   created(): void {
-    this.replaced(`${this.#directory}/${METADATA_FILE}`);
+    this.replaced(`${this.#directory}/${PARTITION_METADATA_FILE}`);
     this.#parentChanged = true;
     this.#isNew = true;
     this.#firstSegmentIsDurable = false;
@@ -238,8 +238,8 @@ export class Durability {
   /** Records that the log was emptied and now starts at `start`. Durable on return. */
   restart(start: Offset): void {
     if (this.#isNew) {
-      syncFileNow(this.#disk, `${this.#directory}/${METADATA_FILE}`);
-      this.#disk.syncDirectoryNow(parentOf(this.#directory));
+      syncFileNow(this.#disk, `${this.#directory}/${PARTITION_METADATA_FILE}`);
+      this.#disk.syncDirectoryNow(parentDirectoryOf(this.#directory));
     }
     this.#disk.syncDirectoryNow(this.#directory);
     if (this.#isNew) this.#deps.named?.();
@@ -257,7 +257,7 @@ export class Durability {
   }
 
   /** Has `round` sync the log's journal entries. A `run` may begin before the round ends. */
-  join(round: JournalRound, logEnd: Offset): void {
+  join(round: JournalSyncRound, logEnd: Offset): void {
     this.#roundEnd = logEnd;
     round.add(this, defined(this.#deps.journal, 'the journal').unsynced);
   }
@@ -335,12 +335,14 @@ export class Durability {
     const removed = this.#removed;
     const work: Promise<void>[] = [];
     for (const segment of segments)
-      work.push(retryingOpens(this.#disk, () => syncSegment(segment)));
+      work.push(retryOnDescriptorShortage(this.#disk, () => syncSegment(segment)));
     for (const path of this.#files)
-      work.push(retryingOpens(this.#disk, () => this.#syncFile(path)));
+      work.push(retryOnDescriptorShortage(this.#disk, () => this.#syncFile(path)));
     if (this.#namesChanged) work.push(this.#disk.syncDirectory(this.#directory));
     if (this.#parentChanged) {
-      work.push(this.#deps.syncParent?.() ?? this.#disk.syncDirectory(parentOf(this.#directory)));
+      work.push(
+        this.#deps.syncParent?.() ?? this.#disk.syncDirectory(parentDirectoryOf(this.#directory)),
+      );
     }
     this.#segments = NONE;
     this.#files = NONE;

@@ -8,7 +8,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import type { OffsetIndex } from './offset-index.ts';
 import type { SegmentIndexes } from './segment-indexes.ts';
 
-export class IndexCheck {
+export class SegmentIndexCheck {
   /** The indexes as rebuilt from the segment's batches. They are complete once `problem()` has been called. */
   readonly rebuilt: SegmentIndexes;
   readonly #stored: SegmentIndexes | undefined;

@@ -18,19 +18,23 @@ import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { DiskFile } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
-import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
-import type { Durability } from './durability.ts';
+import { parentDirectoryOf, syncFileNow } from '../files/checkpoint-file.ts';
+import type { LogDurability } from './durability.ts';
 import {
   LOG_SUFFIX,
-  METADATA_FILE,
+  PARTITION_METADATA_FILE,
   TEMPORARY_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
 import { LogError, isDiskError, lacksDescriptors, noDescriptorsError } from '../files/log-error.ts';
 import type { LogHealth } from './log-health.ts';
 import type { PartitionLogDeps } from './log-types.ts';
-import { deletedDirectory } from '../files/partition-directory.ts';
-import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
+import { deletedLogDirectoryName } from '../files/partition-directory.ts';
+import {
+  encodePartitionMetadataFile,
+  readTopicId,
+  writeTopicId,
+} from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
 import { JournalBackedFile } from '../journal/journal-backed-file.ts';
 import { assertSpareDescriptors, removeTreeRetrying } from '../files/descriptor-reserve.ts';
@@ -54,10 +58,10 @@ export interface LogFilesDeps {
   readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'newLogSlots' | 'journal'>;
   readonly segments: SegmentList;
   readonly health: LogHealth;
-  readonly durability: Durability;
+  readonly durability: LogDurability;
 }
 
-export interface RemovalSteps {
+export interface LogFileRemovalSteps {
   /** Resolves when the files are not in use any more. */
   readonly idle: () => Promise<void>;
   /** Called once the log's directory is durably renamed for deletion. It is awaited before the files are deleted. */
@@ -172,12 +176,12 @@ export class LogFiles {
   }
 
   /** Deletes the log's directory and files; see `PartitionLog.delete`. */
-  remove(steps: RemovalSteps): Promise<void> {
+  remove(steps: LogFileRemovalSteps): Promise<void> {
     const making = this.creationDone();
     return making === undefined ? this.#remove(steps) : making.then(() => this.#remove(steps));
   }
 
-  #remove(steps: RemovalSteps): Promise<void> {
+  #remove(steps: LogFileRemovalSteps): Promise<void> {
     const { directory, topicId, deps } = this.#host;
     const { disk } = deps;
     if (this.#journalBacked !== undefined) return this.#removeJournalBacked(steps);
@@ -187,23 +191,23 @@ export class LogFiles {
       this.#isMade ||
       (disk.exists(directory) && (readTopicId(disk, directory) ?? topicId) === topicId);
     if (!isOwn) return steps.renamed();
-    const deleted = deletedDirectory(directory, topicId);
+    const deleted = deletedLogDirectoryName(directory, topicId);
     disk.removeTree(deleted);
     disk.rename(directory, deleted);
     return this.#removeAll(deleted, steps);
   }
 
-  async #removeJournalBacked({ idle, renamed }: RemovalSteps): Promise<void> {
+  async #removeJournalBacked({ idle, renamed }: LogFileRemovalSteps): Promise<void> {
     const { deps, directory } = this.#host;
     deps.disk.removeTree(directory + TEMPORARY_SUFFIX);
     await Promise.all([idle(), deps.journal?.account.release()]);
     await renamed();
   }
 
-  async #removeAll(deleted: string, { idle, renamed }: RemovalSteps): Promise<void> {
+  async #removeAll(deleted: string, { idle, renamed }: LogFileRemovalSteps): Promise<void> {
     const { directory, deps } = this.#host;
     await idle();
-    await deps.disk.syncDirectory(parentOf(directory));
+    await deps.disk.syncDirectory(parentDirectoryOf(directory));
     // Delete the files even if the `renamed` callback fails. It may have failed because the disk is
     // full, and deleting the files frees space.
     try {
@@ -224,7 +228,7 @@ export class LogFiles {
         return;
       }
       const files = new Map([
-        [METADATA_FILE, encodeMetadata(topicId, topic)],
+        [PARTITION_METADATA_FILE, encodePartitionMetadataFile(topicId, topic)],
         [offsetFileName(segments.active.baseOffset, LOG_SUFFIX), NOTHING],
       ]);
       await disk.makeFiles(directory, files);
@@ -250,7 +254,7 @@ export class LogFiles {
     disk.removeTree(aside);
     const content = journalBacked.content();
     const files = new Map([
-      [METADATA_FILE, encodeMetadata(topicId, topic)],
+      [PARTITION_METADATA_FILE, encodePartitionMetadataFile(topicId, topic)],
       [segment.slice(aside.length + 1), content],
     ]);
     try {
@@ -265,7 +269,7 @@ export class LogFiles {
     }
     assertSpareDescriptors(disk);
     const [metadata, real] = [
-      disk.open(`${aside}/${METADATA_FILE}`, 'existing'),
+      disk.open(`${aside}/${PARTITION_METADATA_FILE}`, 'existing'),
       disk.open(segment, 'existing'),
     ];
     let isNamed = false;
@@ -336,7 +340,7 @@ export class LogFiles {
       disk.removeTree(aside);
       disk.makeDirectory(aside);
       writeTopicId(disk, aside, topicId, topic);
-      syncFileNow(disk, `${aside}/${METADATA_FILE}`);
+      syncFileNow(disk, `${aside}/${PARTITION_METADATA_FILE}`);
       real = disk.open(asideOf(journalBacked, aside), 'create');
       real.write(journalBacked.content(), 0);
       real.datasyncNow();
@@ -392,4 +396,4 @@ export class LogFiles {
 }
 
 const asideOf = ({ path }: JournalBackedFile, aside: string): string =>
-  aside + path.slice(parentOf(path).length);
+  aside + path.slice(parentDirectoryOf(path).length);

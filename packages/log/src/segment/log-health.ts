@@ -6,10 +6,10 @@ import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
-import { LogError, isUnreadable, noDescriptorsError } from '../files/log-error.ts';
-import { ReadFault } from './read-plan.ts';
+import { LogError, isUnreadableDiskError, noDescriptorsError } from '../files/log-error.ts';
+import { SegmentReadFault } from './read-plan.ts';
 
-export interface HealthEvents {
+export interface LogHealthEvents {
   /** Called once, when the log goes offline. */
   readonly onOffline?: ((reason: LogError) => void) | undefined;
   /**
@@ -29,13 +29,13 @@ export type LogState = 'online' | 'offline' | 'closed';
 export class LogHealth {
   readonly #directory: string;
   readonly #logger: Logger;
-  readonly #events: HealthEvents;
+  readonly #events: LogHealthEvents;
   #state: LogState = 'online';
   #reason: LogError | undefined;
   #damage: LogError | undefined;
   #hasFailedWrite = false;
 
-  constructor(directory: string, logger: Logger, events: HealthEvents = {}) {
+  constructor(directory: string, logger: Logger, events: LogHealthEvents = {}) {
     this.#directory = directory;
     this.#logger = logger;
     this.#events = events;
@@ -104,7 +104,7 @@ export class LogHealth {
    * does not count, nor does an open that found no descriptor.
    */
   fail(what: string, cause: unknown, during: 'read' | 'write' | 'sync' = 'write'): LogError {
-    const isDisk = isUnreadable(cause) && (cause.code !== 'FULL' || during === 'sync');
+    const isDisk = isUnreadableDiskError(cause) && (cause.code !== 'FULL' || during === 'sync');
     if (isDisk && during !== 'read') {
       this.#hasFailedWrite = true;
       this.#events.writeFailed?.();
@@ -149,7 +149,7 @@ export const retriableReadError = (cause: DiskError): LogError =>
     : new LogError('offline', `${cause.message}: try again`, { cause });
 
 const isDamage = (cause: unknown): boolean =>
-  cause instanceof ReadFault ||
+  cause instanceof SegmentReadFault ||
   cause instanceof BatchError ||
   (cause instanceof LogError && cause.kind === 'corrupt');
 

@@ -7,23 +7,23 @@ import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
-import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import { retriableReadError } from './log-health.ts';
-import { ReadFault, ReadPlan } from './read-plan.ts';
-import type { ReadRequest } from './read-plan.ts';
+import { SegmentReadFault, SegmentReadPlan } from './read-plan.ts';
+import type { SegmentReadRequest } from './read-plan.ts';
 import type { RecentWrites } from '../files/recent-writes.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
-import type { BatchCheck } from './stored-batch.ts';
+import type { BatchValidationContext } from './stored-batch.ts';
 import { firstRecordSince, latestTimestampIn } from './time-lookup.ts';
 import type { Decompressor, TimestampedOffset } from './time-lookup.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 /** The parts of a partition's log that the reading code uses. */
-export interface ReadHost {
+export interface LogReadHost {
   readonly directory: string;
   readonly segments: SegmentList;
   readonly recent: RecentWrites;
@@ -42,7 +42,7 @@ export interface ReadHost {
    */
   hasFiles(): boolean;
   /**
-   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeBuffered`.
+   * Writes the appends that are buffered in memory to the active segment; see `LogSharedState.writeBuffered`.
    */
   writeBuffered(): void;
   /** A counter that changes whenever the log is truncated or segments are replaced. */
@@ -51,13 +51,13 @@ export interface ReadHost {
   damaged(what: string, cause: unknown, segment: Segment): LogError;
 }
 
-export type LogReadOptions = Omit<ReadRequest, 'segment' | keyof BatchCheck>;
+export type LogReadOptions = Omit<SegmentReadRequest, 'segment' | keyof BatchValidationContext>;
 
 export class LogReads {
-  readonly #host: ReadHost;
-  readonly #check: BatchCheck;
+  readonly #host: LogReadHost;
+  readonly #check: BatchValidationContext;
 
-  constructor(host: ReadHost) {
+  constructor(host: LogReadHost) {
     this.#host = host;
     const epochAt = (offset: number): number => host.epochAt(offset);
     this.#check = { crc32c: host.deps.crc32c, epochAt };
@@ -118,17 +118,17 @@ export class LogReads {
       const options = { from, upTo, maxBytes: left, atLeastOne: true };
       const found = await this.#readLater({ ...options, ...this.#check, segment });
       if (found === undefined || found.length === 0) return;
-      for (let at = 0; at < found.length; at += sizeInBytesAt(found, at)) {
+      for (let at = 0; at < found.length; at += batchSizeAt(found, at)) {
         from = nextOffsetAt(found, at);
       }
       left -= found.length;
     }
   }
 
-  #readNow(request: ReadRequest): Uint8Array | undefined {
+  #readNow(request: SegmentReadRequest): Uint8Array | undefined {
     for (let attempt = 0; ; attempt++) {
       try {
-        const plan = new ReadPlan(request);
+        const plan = new SegmentReadPlan(request);
         for (;;) {
           const bytes = request.allocate
             ? request.allocate(plan.length)
@@ -144,7 +144,7 @@ export class LogReads {
     }
   }
 
-  async #readLater(request: ReadRequest): Promise<Uint8Array | undefined> {
+  async #readLater(request: SegmentReadRequest): Promise<Uint8Array | undefined> {
     const { segment } = request;
     const generation = this.#host.generation();
     const isStale = (): boolean => this.#host.generation() !== generation || segment.isRemoved;
@@ -152,7 +152,7 @@ export class LogReads {
       let opened: DiskFile | undefined;
       try {
         if (request.byName === true) opened = this.#openByName(segment);
-        const plan = new ReadPlan(request);
+        const plan = new SegmentReadPlan(request);
         for (;;) {
           const into = request.allocate?.(plan.length);
           if (request.allocate && into === undefined) return undefined;
@@ -181,7 +181,7 @@ export class LogReads {
       return deps.disk.open(segment.path(LOG_SUFFIX), 'readOnly');
     } catch (error) {
       if (isDiskError(error, 'NOT_FOUND')) {
-        throw new ReadFault(`the file of segment ${segment.baseOffset} is missing`, false);
+        throw new SegmentReadFault(`the file of segment ${segment.baseOffset} is missing`, false);
       }
       if (!(error instanceof DiskError)) throw error;
       // Too many files may be open. That is not damage, so the log stays online.
@@ -264,7 +264,7 @@ export class LogReads {
   #repairOrThrow(segment: Segment, error: unknown, attempt: number): void {
     // Throws if the log was closed in the meantime.
     this.#host.range();
-    if (error instanceof ReadFault && error.byIndex && attempt === 0) {
+    if (error instanceof SegmentReadFault && error.byIndex && attempt === 0) {
       const { directory } = this.#host;
       const facts = { directory, segment: segment.baseOffset, why: error.message };
       this.#host.deps.logger.warn('rebuilding the indexes of a segment', facts);
@@ -273,7 +273,7 @@ export class LogReads {
       } catch (failure) {
         this.#repairOrThrow(segment, failure, attempt + 1);
       }
-    } else if (error instanceof ReadFault || error instanceof BatchError) {
+    } else if (error instanceof SegmentReadFault || error instanceof BatchError) {
       throw this.#host.damaged('the log is damaged', error, segment);
     } else if (error instanceof DiskError) {
       throw this.#readFailed(segment, error);

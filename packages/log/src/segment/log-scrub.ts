@@ -20,17 +20,17 @@ import {
   baseOffsetAt,
   nextOffsetAt,
   readBatchHeader,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from '../files/file-names.ts';
-import { IndexCheck } from './index-check.ts';
+import { SegmentIndexCheck } from './index-check.ts';
 import { LogError, isDiskError, lacksDescriptors } from '../files/log-error.ts';
-import { ReadFault } from './read-plan.ts';
+import { SegmentReadFault } from './read-plan.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
-import { NEVER_YIELD, runInSlices } from '../files/steps.ts';
+import { NEVER_YIELD, runStepsInTimeSlices } from '../files/steps.ts';
 import { validateStoredBatch } from './stored-batch.ts';
-import type { BatchCheck } from './stored-batch.ts';
+import type { BatchValidationContext } from './stored-batch.ts';
 
 /** The view of a log that a scrub (a background check for damage) uses. */
 export interface ScrubHost {
@@ -45,7 +45,7 @@ export interface ScrubHost {
   /** False while the log has no files of its own. */
   hasFiles(): boolean;
   /**
-   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeBuffered`.
+   * Writes the appends that are buffered in memory to the active segment; see `LogSharedState.writeBuffered`.
    */
   writeBuffered(): void;
   /** A counter that changes whenever the log is truncated or segments are replaced. */
@@ -77,7 +77,7 @@ interface Place {
    * Compares the segment's index files with its batches. Undefined if there are no index files to
    * check.
    */
-  readonly indexes: IndexCheck | undefined;
+  readonly indexes: SegmentIndexCheck | undefined;
   position: number;
   /** The base offset that the next batch should have. Undefined if no preceding batch has been read. */
   expected: Offset | undefined;
@@ -94,7 +94,7 @@ const NOTHING_READ: ScrubbedChunk = { bytes: 0, damage: undefined };
 
 export class LogScrub {
   readonly #host: ScrubHost;
-  readonly #check: BatchCheck;
+  readonly #check: BatchValidationContext;
   readonly #queue: Segment[];
   /** The segments whose indexes were rebuilt after a failed check. A second failure counts as damage to the log. */
   readonly #reindexed = new Set<Segment>();
@@ -183,7 +183,7 @@ export class LogScrub {
   async #open(segment: Segment): Promise<Place | undefined> {
     const before = this.#host.generation();
     const stored = segment.hasIndexFiles
-      ? { indexes: await runInSlices(segment.storedIndexes(), NEVER_YIELD) }
+      ? { indexes: await runStepsInTimeSlices(segment.storedIndexes(), NEVER_YIELD) }
       : undefined;
     const { start } = this.#host.range();
     const generation = this.#host.generation();
@@ -196,7 +196,7 @@ export class LogScrub {
     const from = segment.locate(isWhole ? segment.baseOffset : start);
     const indexes =
       stored !== undefined && checksIndexes
-        ? new IndexCheck(stored.indexes, segment.emptyIndexes())
+        ? new SegmentIndexCheck(stored.indexes, segment.emptyIndexes())
         : undefined;
     return {
       segment,
@@ -223,7 +223,7 @@ export class LogScrub {
       return disk.open(segment.path(LOG_SUFFIX), 'readOnly');
     } catch (error) {
       if (isDiskError(error, 'NOT_FOUND')) {
-        throw new ReadFault(`the file of segment ${segment.baseOffset} is missing`, false);
+        throw new SegmentReadFault(`the file of segment ${segment.baseOffset} is missing`, false);
       }
       if (!(error instanceof DiskError)) throw error;
       logger.warn('could not scrub a segment', { why: error.message });
@@ -240,7 +240,7 @@ export class LogScrub {
     const from = place.position;
     while (bytes.length - at >= BATCH_OVERHEAD) {
       place.position = from + at;
-      const size = sizeInBytesAt(bytes, at);
+      const size = batchSizeAt(bytes, at);
       if (size < BATCH_OVERHEAD || size > end - place.position) {
         this.#fault(place, `invalid batch size ${size}`);
       }
@@ -263,7 +263,7 @@ export class LogScrub {
       at += size;
     }
     place.position = from + at;
-    place.atLeast = Math.max(BATCH_OVERHEAD, at === 0 ? sizeInBytesAt(bytes, 0) : 0);
+    place.atLeast = Math.max(BATCH_OVERHEAD, at === 0 ? batchSizeAt(bytes, 0) : 0);
     if ((place.expected ?? 0) >= upTo) this.#finishSegment(place);
     else if (end - place.position < BATCH_OVERHEAD)
       this.#fault(place, 'unexpected end of the segment');
@@ -281,7 +281,10 @@ export class LogScrub {
   }
 
   #fault({ segment, position, byIndex }: Place, what: string): never {
-    throw new ReadFault(`segment ${segment.baseOffset} at byte ${position}: ${what}`, byIndex);
+    throw new SegmentReadFault(
+      `segment ${segment.baseOffset} at byte ${position}: ${what}`,
+      byIndex,
+    );
   }
 
   #failed(error: unknown): LogError | undefined {
@@ -295,7 +298,7 @@ export class LogScrub {
       return undefined;
     }
     const isRead = error instanceof DiskError;
-    if (!(isRead || error instanceof ReadFault || error instanceof BatchError)) throw error;
+    if (!(isRead || error instanceof SegmentReadFault || error instanceof BatchError)) throw error;
     if (place !== undefined && (isStale || this.#rebuildSuspectIndexes(error, place.segment))) {
       this.#queue.unshift(place.segment);
       return undefined;
@@ -309,7 +312,7 @@ export class LogScrub {
    * tried once per segment.
    */
   #rebuildSuspectIndexes(error: unknown, segment: Segment): boolean {
-    if (!(error instanceof ReadFault) || !error.byIndex || this.#reindexed.has(segment))
+    if (!(error instanceof SegmentReadFault) || !error.byIndex || this.#reindexed.has(segment))
       return false;
     this.#reindexed.add(segment);
     try {

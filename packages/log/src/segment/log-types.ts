@@ -7,7 +7,7 @@ import type { LogConfig } from '../files/log-config.ts';
 import type { LogError } from '../files/log-error.ts';
 import type { WriteCount } from '../files/recent-writes.ts';
 import type { SegmentCache } from './segment-cache.ts';
-import type { Step } from '../files/steps.ts';
+import type { DiskIoStep } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { WriteBufferPool } from '../journal/write-buffer-pool.ts';
@@ -99,7 +99,7 @@ export interface PartitionLogDeps {
    * Called before recovery truncates invalid data. Returns an I/O step for recovery to run, which
    * must record on disk that the log may now lack synced records. Default: does nothing.
    */
-  beforeTruncation?(): Step;
+  beforeTruncation?(): DiskIoStep;
   /**
    * Called after a write or sync of the log has failed. The callback must record on disk that the
    * log has failed. Default: does nothing.
@@ -130,9 +130,9 @@ export interface LogJournal {
  * Whether closing a log saves its indexes, producer snapshot and leader epochs. `all` always does,
  * `needed` skips them if they are cheap to rebuild, and `none` never does.
  */
-export type ClosingFiles = 'all' | 'needed' | 'none';
+export type FilesSavedOnLogClose = 'all' | 'needed' | 'none';
 
-export interface Appended {
+export interface AppendedBatchResult {
   readonly kind: 'appended';
   readonly baseOffset: Offset;
   readonly nextOffset: Offset;
@@ -140,7 +140,7 @@ export interface Appended {
 }
 
 /** The result of an append that repeats an earlier batch. Nothing was written. */
-export interface Duplicate {
+export interface DuplicateBatchResult {
   readonly kind: 'duplicate';
   readonly baseOffset: Offset;
   readonly nextOffset: Offset;
@@ -148,7 +148,7 @@ export interface Duplicate {
   readonly timestamp: number;
 }
 
-export type AppendResult = Appended | Duplicate;
+export type AppendResult = AppendedBatchResult | DuplicateBatchResult;
 
 /** What to write to the checkpoints of the data directory for a log. */
 export interface LogCheckpoint {
@@ -164,7 +164,11 @@ export interface SegmentInfo {
   readonly sizeBytes: number;
 }
 
-export const appended = (baseOffset: Offset, nextOffset: Offset, bytes: number): Appended => ({
+export const appendedBatchResult = (
+  baseOffset: Offset,
+  nextOffset: Offset,
+  bytes: number,
+): AppendedBatchResult => ({
   kind: 'appended',
   baseOffset,
   nextOffset,

@@ -11,7 +11,7 @@ import { decodeControlBatch } from '@relevo/record/control-batch';
  */
 export const NO_COORDINATOR_EPOCH = -1;
 /** From this `transaction.version` on, each marker bumps the producer's epoch (KIP-890). */
-export const EPOCH_BUMP_VERSION = 2;
+export const EPOCH_BUMP_TRANSACTION_VERSION = 2;
 /**
  * Larger batches cannot be transaction markers. A marker has 78 bytes, and a few more with a delete
  * horizon.
@@ -25,14 +25,14 @@ export interface TransactionMarker {
 }
 
 /** A marker that a coordinator wants to append. */
-export interface NewMarker extends TransactionMarker {
+export interface NewTransactionMarker extends TransactionMarker {
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly transactionVersion: number;
 }
 
 /** A producer's last transaction marker. `coordinatorEpoch` is the highest among all its markers. */
-export interface LastMarker extends TransactionMarker {
+export interface LastTransactionMarker extends TransactionMarker {
   readonly producerEpoch: number;
   readonly offset: Offset;
   readonly timestamp: number;
@@ -42,7 +42,7 @@ export interface LastMarker extends TransactionMarker {
  * Whether the header could be that of a transaction marker, even one whose control bit or
  * transactional bit is damaged.
  */
-export const mayBeMarker = (header: BatchHeader): boolean =>
+export const mayBeTransactionMarker = (header: BatchHeader): boolean =>
   (header.isControl || header.isTransactional) &&
   header.producerId !== NO_PRODUCER_ID &&
   header.sizeInBytes <= MARKER_BYTES_MAX;
@@ -51,12 +51,12 @@ export const mayBeMarker = (header: BatchHeader): boolean =>
  * Decodes the transaction marker at `at`, whose CRC must be valid. Returns undefined if the batch
  * is not a marker.
  */
-export function markerOf(
+export function decodeTransactionMarkerAt(
   header: BatchHeader,
   bytes: Uint8Array,
   at = 0,
 ): TransactionMarker | undefined {
-  if (!header.isControl || !mayBeMarker(header)) return undefined;
+  if (!header.isControl || !mayBeTransactionMarker(header)) return undefined;
   try {
     const record = decodeControlBatch(bytes, at);
     if (record.type !== 'commit' && record.type !== 'abort') return undefined;

@@ -6,7 +6,7 @@ const HINTS_MAX = 16;
  * Remembers where the last few reads ended, so that a follower or consumer that continues there
  * needs no search. Unlike the index these positions are exact batch boundaries.
  */
-export class PositionHints {
+export class ReadPositionCache {
   readonly #offsets: number[] = [];
   readonly #positions: number[] = [];
   #next = 0;

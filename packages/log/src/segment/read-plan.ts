@@ -12,13 +12,13 @@ import {
   LOG_OVERHEAD,
   baseOffsetAt,
   nextOffsetAt,
-  sizeInBytesAt,
+  batchSizeAt,
 } from '@relevo/record/batch-header';
 import type { Offset } from '@relevo/base/ids';
 import type { TryAllocate } from '@relevo/base/ports';
 import type { Segment } from './segment.ts';
-import { validateStoredBatch, mayFollow } from './stored-batch.ts';
-import type { BatchCheck } from './stored-batch.ts';
+import { validateStoredBatch, isPlausibleBaseOffset } from './stored-batch.ts';
+import type { BatchValidationContext } from './stored-batch.ts';
 
 /**
  * Extra bytes to read when the search for a batch starts at an index entry. The batch is normally
@@ -26,7 +26,7 @@ import type { BatchCheck } from './stored-batch.ts';
  */
 const SEARCH_BYTES = 8192;
 
-export interface ReadRequest extends BatchCheck {
+export interface SegmentReadRequest extends BatchValidationContext {
   readonly segment: Segment;
   readonly from: Offset;
   readonly upTo: Offset;
@@ -39,7 +39,7 @@ export interface ReadRequest extends BatchCheck {
 }
 
 /** The file or the index is damaged. */
-export class ReadFault extends Error {
+export class SegmentReadFault extends Error {
   override readonly name = 'ReadFault';
   /** Whether the failed read relied on an index entry. If so, the index may be wrong and the segment intact. */
   readonly byIndex: boolean;
@@ -52,8 +52,8 @@ export class ReadFault extends Error {
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-export class ReadPlan {
-  readonly #request: ReadRequest;
+export class SegmentReadPlan {
+  readonly #request: SegmentReadRequest;
   readonly #end: number;
   /**
    * How many extra bytes to read in a compacted log, to see the base offset of the following batch.
@@ -72,7 +72,7 @@ export class ReadPlan {
   position: number;
   length: number;
 
-  constructor(request: ReadRequest) {
+  constructor(request: SegmentReadRequest) {
     const { segment, from, maxBytes } = request;
     const { position, exact, base, last } = segment.locate(from);
     this.#base = base;
@@ -103,7 +103,10 @@ export class ReadPlan {
    */
   take(bytes: Uint8Array): Uint8Array | undefined {
     if (bytes.length < this.length) {
-      throw new ReadFault(`only ${bytes.length} of ${this.length} bytes could be read`, false);
+      throw new SegmentReadFault(
+        `only ${bytes.length} of ${this.length} bytes could be read`,
+        false,
+      );
     }
     const start = this.#skip(bytes);
     if (start === undefined) return undefined;
@@ -177,7 +180,7 @@ export class ReadPlan {
     let expected = this.#base ?? baseOffsetAt(bytes, start);
     let end = start;
     while (most - end >= BATCH_OVERHEAD) {
-      const size = sizeInBytesAt(bytes, end);
+      const size = batchSizeAt(bytes, end);
       const next = nextOffsetAt(bytes, end);
       if (size > most - end || next > upTo) break;
       const problem = this.#problemOf(bytes, end, size, expected);
@@ -193,7 +196,7 @@ export class ReadPlan {
 
   #problemOf(bytes: Uint8Array, at: number, size: number, expected: number): string | undefined {
     if (size < BATCH_OVERHEAD) return `invalid batch size ${size}`;
-    const isNext = mayFollow(expected, bytes, at, size, this.#request.segment.gaps);
+    const isNext = isPlausibleBaseOffset(expected, bytes, at, size, this.#request.segment.gaps);
     if (!isNext) {
       return `found offset ${baseOffsetAt(bytes, at)}, expected ${expected}`;
     }
@@ -208,7 +211,7 @@ export class ReadPlan {
   }
 
   #sizeAt(bytes: Uint8Array, at: number): number {
-    const size = bytes.length - at >= LOG_OVERHEAD ? sizeInBytesAt(bytes, at) : 0;
+    const size = bytes.length - at >= LOG_OVERHEAD ? batchSizeAt(bytes, at) : 0;
     const rest = this.#end - this.position - at;
     if (size < BATCH_OVERHEAD || size > rest) this.#fault(`invalid batch size ${size}`, at);
     return size;
@@ -217,6 +220,6 @@ export class ReadPlan {
   #fault(what: string, at: number): never {
     const { segment, from } = this.#request;
     const place = `segment ${segment.baseOffset} at byte ${this.position + at}`;
-    throw new ReadFault(`${place}, looking for offset ${from}: ${what}`, this.#byIndex);
+    throw new SegmentReadFault(`${place}, looking for offset ${from}: ${what}`, this.#byIndex);
   }
 }

@@ -4,7 +4,7 @@
  */
 import { DiskError } from '@relevo/base/ports';
 
-export interface Releasable {
+export interface ReleasableSegment {
   /** Closes the file handle and drops the indexes. They are loaded again when needed. */
   release(): void;
 }
@@ -15,7 +15,7 @@ export const OPEN_SEGMENTS_MAX = 256;
 export class SegmentCache {
   readonly #max: number;
   /** The open segments, least recently used first. */
-  readonly #open: Set<Releasable> = new Set();
+  readonly #open: Set<ReleasableSegment> = new Set();
 
   constructor(max: number = OPEN_SEGMENTS_MAX) {
     this.#max = max;
@@ -25,7 +25,7 @@ export class SegmentCache {
     return this.#open.size;
   }
 
-  touch(segment: Releasable): void {
+  touch(segment: ReleasableSegment): void {
     this.#open.delete(segment);
     this.#open.add(segment);
     if (this.#open.size <= this.#max) return;
@@ -39,7 +39,7 @@ export class SegmentCache {
    * Closes a segment's file and unloads its indexes. Ignores disk errors: the segment is already
    * synced, and its error must not fail an unrelated log that merely needed room in the cache.
    */
-  evict(segment: Releasable): void {
+  evict(segment: ReleasableSegment): void {
     this.#open.delete(segment);
     try {
       segment.release();
@@ -48,7 +48,7 @@ export class SegmentCache {
     }
   }
 
-  forget(segment: Releasable): void {
+  forget(segment: ReleasableSegment): void {
     this.#open.delete(segment);
   }
 }

@@ -10,7 +10,7 @@ import { OffsetIndex } from './offset-index.ts';
 import { TimeIndex } from './time-index.ts';
 import type { TimeIndexEntry } from './time-index.ts';
 
-export type BatchFacts = Pick<
+export type IndexedBatchFields = Pick<
   BatchHeader,
   'sizeInBytes' | 'lastOffset' | 'nextOffset' | 'maxTimestamp'
 >;
@@ -57,7 +57,7 @@ export class SegmentIndexes {
   }
 
   /** Adds the next batch, which is at `position`. */
-  note(batch: BatchFacts, position: number): void {
+  note(batch: IndexedBatchFields, position: number): void {
     if (batch.maxTimestamp > (this.#latest?.timestamp ?? NO_TIMESTAMP)) {
       this.#latest = { timestamp: batch.maxTimestamp, offset: batch.lastOffset };
     }

@@ -1,11 +1,11 @@
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { scanSteps } from './batch-scan.ts';
-import type { ScanOptions } from './batch-scan.ts';
+import { scanBatchesSteps } from './batch-scan.ts';
+import type { BatchScanOptions } from './batch-scan.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import type { TransactionMarker } from './markers.ts';
 import type { Segment } from './segment.ts';
-import type { Steps } from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
 
 /** Builds the error for corruption in synced data. Such data is never truncated automatically. */
 export const corruptionError = (place: string, what: string): LogError =>
@@ -20,14 +20,14 @@ export const corruptionError = (place: string, what: string): LogError =>
  * LogError at a damaged batch. `checks` selects the batches that are also read in full to verify
  * their CRC: all batches (`crc32c`), or only transaction markers (`markerCrc32c`).
  */
-export function* walkHeaders(
+export function* walkBatchHeaders(
   segment: Segment,
   position: number,
   visit: (header: BatchHeader, marker: TransactionMarker | undefined) => void,
-  checks: Pick<ScanOptions, 'crc32c' | 'markerCrc32c'> = {},
-): Steps<void> {
+  checks: Pick<BatchScanOptions, 'crc32c' | 'markerCrc32c'> = {},
+): DiskIoSteps<void> {
   const options = { file: segment.file(), from: position, to: segment.sizeBytes, ...checks };
-  const end = yield* scanSteps(options, (header, _, marker) => {
+  const end = yield* scanBatchesSteps(options, (header, _, marker) => {
     visit(header, marker);
   });
   if (end.error === undefined) return;

@@ -10,9 +10,9 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
-import { scanBatches, scanSteps } from './batch-scan.ts';
-import type { ScanEnd } from './batch-scan.ts';
-import { replaceFile, replaceFileNow } from '../files/checkpoint-file.ts';
+import { scanBatches, scanBatchesSteps } from './batch-scan.ts';
+import type { BatchScanEnd } from './batch-scan.ts';
+import { replaceFile, replaceFileDurablyBlocking } from '../files/checkpoint-file.ts';
 import type { CompactedFile } from './compacted-file.ts';
 import {
   DELETED_SUFFIX,
@@ -27,14 +27,19 @@ import { WriteBufferedFile } from '../journal/write-buffered-file.ts';
 import type { WriteBufferOwner } from '../journal/write-buffered-file.ts';
 import type { TransactionMarker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
-import { PositionHints } from './position-hints.ts';
-import { lastEpochOf } from '../files/recovery-start.ts';
-import type { RecoveryStart } from '../files/recovery-start.ts';
+import { ReadPositionCache } from './position-hints.ts';
+import { recoveryStartLeaderEpoch } from '../files/recovery-start.ts';
+import type { CrashRecoveryStartPoint } from '../files/recovery-start.ts';
 import type { SegmentCache } from './segment-cache.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
-import type { BatchFacts, BatchPosition } from './segment-indexes.ts';
-import { YIELD_STEP, readHintSteps, runNow, syncStep } from '../files/steps.ts';
-import type { Steps } from '../files/steps.ts';
+import type { IndexedBatchFields, BatchPosition } from './segment-indexes.ts';
+import {
+  YIELD_STEP,
+  readRebuildableFileSteps,
+  runStepsBlocking,
+  fsyncOpenFileStep,
+} from '../files/steps.ts';
+import type { DiskIoSteps } from '../files/steps.ts';
 import { TimeIndex } from './time-index.ts';
 import type { TimeIndexEntry } from './time-index.ts';
 
@@ -50,10 +55,13 @@ export interface SegmentOptions {
   readonly gaps: CompactionGaps;
 }
 
-export type AcceptBatch = (header: BatchHeader, marker: TransactionMarker | undefined) => boolean;
+export type ScannedBatchCallback = (
+  header: BatchHeader,
+  marker: TransactionMarker | undefined,
+) => boolean;
 
 interface Resumed {
-  readonly end: ScanEnd;
+  readonly end: BatchScanEnd;
   /** The leader epoch of the last valid batch that the scan has read. */
   readonly epoch: LeaderEpoch;
 }
@@ -65,7 +73,7 @@ export class Segment {
   readonly #directory: string;
   readonly #indexIntervalBytes: number;
   readonly #cache: SegmentCache;
-  #hints: PositionHints | undefined;
+  #hints: ReadPositionCache | undefined;
   #file: DiskFile | undefined;
   #indexes: SegmentIndexes | undefined;
   #sizeBytes = 0;
@@ -118,7 +126,7 @@ export class Segment {
     return this.#indexesChanged;
   }
   get indexes(): SegmentIndexes {
-    if (this.#indexes === undefined) runNow(this.prepareIndexes());
+    if (this.#indexes === undefined) runStepsBlocking(this.prepareIndexes());
     if (this.#state === 'sealed') this.#cache.touch(this);
     return defined(this.#indexes, 'the indexes of a segment');
   }
@@ -148,7 +156,8 @@ export class Segment {
    * If that batch has no timestamp, returns the time of the first write to the segment.
    */
   firstBatchTimestampMs(nowMs: number): number {
-    if (this.#firstTimestamp === undefined) runNow(this.#readFirstTimestamp(this.#sizeBytes));
+    if (this.#firstTimestamp === undefined)
+      runStepsBlocking(this.#readFirstTimestamp(this.#sizeBytes));
     const timestamp = this.#firstTimestamp ?? NO_TIMESTAMP;
     return timestamp > NO_TIMESTAMP ? timestamp : (this.#firstWriteMs ??= this.writtenMs(nowMs));
   }
@@ -222,7 +231,7 @@ export class Segment {
    * Opens the last segment after a clean shutdown, reading only its indexes and its last few batch
    * headers. Returns false if the indexes do not match the file; the caller must then `scan` it.
    */
-  *adoptClosed(): Steps<boolean> {
+  *adoptClosed(): DiskIoSteps<boolean> {
     const fileBytes = this.file().size();
     if (fileBytes === 0) {
       this.#indexes = this.emptyIndexes();
@@ -241,21 +250,24 @@ export class Segment {
    * offsets, or makes `visit` return false. `this.nextOffset` advances only after each call of
    * `visit`.
    */
-  *scan(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
+  *scan(crc32c: Crc32c, visit: ScannedBatchCallback): DiskIoSteps<BatchScanEnd> {
     this.#reset();
     return yield* this.scanRest(crc32c, visit);
   }
 
   /** Verifies and indexes the batches in the part of the file that has not been loaded yet. */
-  *scanRest(crc32c: Crc32c, visit: AcceptBatch): Steps<ScanEnd> {
+  *scanRest(crc32c: Crc32c, visit: ScannedBatchCallback): DiskIoSteps<BatchScanEnd> {
     const file = this.file();
     const { indexes } = this;
     const from = this.#sizeBytes;
-    return yield* scanSteps({ file, from, to: file.size(), crc32c }, (header, position, marker) => {
-      if (!this.#continues(this.#nextOffset, header) || !visit(header, marker)) return false;
-      this.#trackBatch(indexes, header, position);
-      return true;
-    });
+    return yield* scanBatchesSteps(
+      { file, from, to: file.size(), crc32c },
+      (header, position, marker) => {
+        if (!this.#continues(this.#nextOffset, header) || !visit(header, marker)) return false;
+        this.#trackBatch(indexes, header, position);
+        return true;
+      },
+    );
   }
 
   /**
@@ -263,7 +275,7 @@ export class Segment {
    * skip the batches before `start.offset`. Returns false if that content does not match the
    * segment. The caller must then scan the whole segment.
    */
-  *resumeAt(start: RecoveryStart): Steps<boolean> {
+  *resumeAt(start: CrashRecoveryStartPoint): DiskIoSteps<boolean> {
     const { position, offset } = start;
     const { baseOffset } = this;
     if (start.baseOffset !== baseOffset || position > this.file().size()) return false;
@@ -274,7 +286,7 @@ export class Segment {
     const indexes = new SegmentIndexes(baseOffset, this.#indexIntervalBytes, { offsets, times });
     const { end, epoch } = yield* this.#resume(indexes, Infinity, position);
     const leads = end.position === position && this.#nextOffset === offset;
-    if (!leads || epoch !== lastEpochOf(start)) return false;
+    if (!leads || epoch !== recoveryStartLeaderEpoch(start)) return false;
     this.#indexes = indexes;
     this.#indexesChanged = true;
     return true;
@@ -283,7 +295,7 @@ export class Segment {
   /**
    * The content of a `.recovery` file that lets recovery start at the current end of the segment.
    */
-  recoveryStart(): Omit<RecoveryStart, 'epochs'> {
+  recoveryStart(): Omit<CrashRecoveryStartPoint, 'epochs'> {
     const { offsets, times } = this.indexes;
     return {
       offset: this.#nextOffset,
@@ -353,7 +365,7 @@ export class Segment {
     this.#lastWriteMs = nowMs;
   }
 
-  note(batch: BatchFacts): void {
+  note(batch: IndexedBatchFields): void {
     this.#trackBatch(this.indexes, batch, this.#sizeBytes);
   }
 
@@ -402,7 +414,7 @@ export class Segment {
     this.#isQuiet = false;
     this.#cache.forget(this);
     this.#hints = undefined;
-    const { end } = runNow(this.#resume(indexes, offset, this.#sizeBytes));
+    const { end } = runStepsBlocking(this.#resume(indexes, offset, this.#sizeBytes));
     const { position, error } = end;
     if (error !== undefined) throw this.#cannotTruncate(offset, position, error.message);
     this.#indexesChanged = true;
@@ -436,7 +448,7 @@ export class Segment {
    * truncation or compaction can leave such batches behind. Returns false if no batch ends exactly
    * where the next segment starts.
    */
-  *cutToNext(): Steps<boolean> {
+  *cutToNext(): DiskIoSteps<boolean> {
     yield* this.prepareIndexes();
     let end = yield* this.#endPosition();
     if (end === undefined) {
@@ -446,7 +458,7 @@ export class Segment {
     if (end === undefined) return false;
     if (end < this.#sizeBytes) {
       this.file().truncate(end);
-      yield syncStep(this.file());
+      yield fsyncOpenFileStep(this.file());
       this.#sizeBytes = end;
       yield* this.#rebuildSteps();
       this.writeIndexes();
@@ -480,19 +492,19 @@ export class Segment {
 
   /** Remembers that a read from `offset` can start at the byte `position`, without a search. */
   addPositionHint(offset: Offset, position: number): void {
-    (this.#hints ??= new PositionHints()).add(offset, position);
+    (this.#hints ??= new ReadPositionCache()).add(offset, position);
   }
 
   /** Rebuilds wrong indexes from the batches, unless a header is damaged. */
   rebuildIndexes(): void {
-    runNow(this.#rebuildSteps());
+    runStepsBlocking(this.#rebuildSteps());
   }
 
   /** Reads the indexes from their files. Undefined if those are missing or invalid. */
-  *storedIndexes(): Steps<SegmentIndexes | undefined> {
-    const offsetBytes = yield* readHintSteps(this.#disk, this.path(OFFSET_INDEX_SUFFIX));
+  *storedIndexes(): DiskIoSteps<SegmentIndexes | undefined> {
+    const offsetBytes = yield* readRebuildableFileSteps(this.#disk, this.path(OFFSET_INDEX_SUFFIX));
     if (offsetBytes === undefined) return undefined;
-    const timeBytes = yield* readHintSteps(this.#disk, this.path(TIME_INDEX_SUFFIX));
+    const timeBytes = yield* readRebuildableFileSteps(this.#disk, this.path(TIME_INDEX_SUFFIX));
     if (timeBytes === undefined) return undefined;
     const offsets = OffsetIndex.decode(this.baseOffset, offsetBytes, this.sizeBytes);
     yield YIELD_STEP;
@@ -509,7 +521,7 @@ export class Segment {
     this.#indexes = this.#replaced(indexes);
   }
 
-  *#rebuildSteps(): Steps<void> {
+  *#rebuildSteps(): DiskIoSteps<void> {
     this.#hints = undefined;
     const { indexes, end } = yield* this.#buildSteps();
     // Keep the old indexes if a damaged batch has stopped the rebuild. The new time index would
@@ -597,19 +609,22 @@ export class Segment {
    * Finds the byte position in the file at which the batches reach the next segment's base offset.
    * Undefined if no batch ends at that offset.
    */
-  *#endPosition(): Steps<number | undefined> {
+  *#endPosition(): DiskIoSteps<number | undefined> {
     const { offsets } = this.indexes;
     const entry = offsets.floor(this.#nextOffset - 1);
     const from = entry === -1 ? 0 : offsets.positionAt(entry);
     let end: number | undefined;
-    yield* scanSteps({ file: this.file(), from, to: this.#sizeBytes }, (header, position) => {
-      if (header.nextOffset === this.#nextOffset) end = position + header.sizeInBytes;
-      return header.nextOffset < this.#nextOffset;
-    });
+    yield* scanBatchesSteps(
+      { file: this.file(), from, to: this.#sizeBytes },
+      (header, position) => {
+        if (header.nextOffset === this.#nextOffset) end = position + header.sizeInBytes;
+        return header.nextOffset < this.#nextOffset;
+      },
+    );
     return end;
   }
 
-  #trackBatch(indexes: SegmentIndexes, batch: BatchFacts, position: number): void {
+  #trackBatch(indexes: SegmentIndexes, batch: IndexedBatchFields, position: number): void {
     indexes.note(batch, position);
     if (position === 0) this.#firstTimestamp = batch.maxTimestamp;
     this.#sizeBytes = position + batch.sizeInBytes;
@@ -629,7 +644,7 @@ export class Segment {
    * Recomputes the segment's size, end offset and last index entries. Reads the batch headers from
    * the last index entry below `endOffset`, and stops at that offset or at byte position `to`.
    */
-  *#resume(indexes: SegmentIndexes, endOffset: number, to: number): Steps<Resumed> {
+  *#resume(indexes: SegmentIndexes, endOffset: number, to: number): DiskIoSteps<Resumed> {
     const from = indexes.rewind(endOffset);
     let expected: Offset | undefined;
     let epoch = NO_LEADER_EPOCH;
@@ -639,7 +654,7 @@ export class Segment {
       this.#nextOffset = this.baseOffset;
       expected = this.baseOffset;
     }
-    const end = yield* scanSteps({ file: this.file(), from, to }, (header, position) => {
+    const end = yield* scanBatchesSteps({ file: this.file(), from, to }, (header, position) => {
       if (header.nextOffset > endOffset) return false;
       if (expected !== undefined && !this.#continues(expected, header)) return false;
       this.#trackBatch(indexes, header, position);
@@ -650,8 +665,8 @@ export class Segment {
     return { end, epoch };
   }
 
-  *#readFirstTimestamp(to: number): Steps<void> {
-    yield* scanSteps({ file: this.file(), from: 0, to }, (header, position) => {
+  *#readFirstTimestamp(to: number): DiskIoSteps<void> {
+    yield* scanBatchesSteps({ file: this.file(), from: 0, to }, (header, position) => {
       if (position > 0) return false;
       this.#firstTimestamp = header.maxTimestamp;
       return true;
@@ -675,7 +690,7 @@ export class Segment {
   }
 
   /** Loads the indexes. If their files are missing or invalid, rebuilds them from the batches. */
-  *prepareIndexes(): Steps<void> {
+  *prepareIndexes(): DiskIoSteps<void> {
     this.#indexes ??= yield* this.storedIndexes();
     this.#indexes ??= this.#replaced((yield* this.#buildSteps()).indexes);
   }
@@ -688,8 +703,8 @@ export class Segment {
     if (this.#state !== 'sealed') return indexes;
     try {
       const [offsets, times] = [this.path(OFFSET_INDEX_SUFFIX), this.path(TIME_INDEX_SUFFIX)];
-      replaceFileNow(this.#disk, offsets, indexes.offsets.encoded());
-      replaceFileNow(this.#disk, times, indexes.times.encoded());
+      replaceFileDurablyBlocking(this.#disk, offsets, indexes.offsets.encoded());
+      replaceFileDurablyBlocking(this.#disk, times, indexes.times.encoded());
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       this.#indexesChanged = true;
@@ -702,11 +717,11 @@ export class Segment {
    * offsets do not follow those of the previous batch. `end` is the offset after the last indexed
    * batch.
    */
-  *#buildSteps(): Steps<{ indexes: SegmentIndexes; end: Offset }> {
+  *#buildSteps(): DiskIoSteps<{ indexes: SegmentIndexes; end: Offset }> {
     const indexes = this.emptyIndexes();
     const to = this.#sizeBytes;
     let expected: Offset = this.baseOffset;
-    yield* scanSteps({ file: this.file(), from: 0, to }, (header, position) => {
+    yield* scanBatchesSteps({ file: this.file(), from: 0, to }, (header, position) => {
       if (!this.#continues(expected, header)) return false;
       indexes.note(header, position);
       expected = header.nextOffset;

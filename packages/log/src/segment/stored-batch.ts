@@ -17,7 +17,7 @@ import type { CompactionGaps } from '../files/gaps.ts';
 
 const OFFSET_BYTES = 8;
 
-export interface BatchCheck {
+export interface BatchValidationContext {
   readonly crc32c: Crc32c;
   /** The expected leader epoch of the record at an offset; -1 if unknown. */
   readonly epochAt: (offset: number) => number;
@@ -31,7 +31,7 @@ export function validateStoredBatch(
   bytes: Uint8Array,
   at: number,
   size: number,
-  { crc32c, epochAt }: BatchCheck,
+  { crc32c, epochAt }: BatchValidationContext,
 ): string | undefined {
   if (!verifyCrc(bytes, at, size, crc32c)) {
     return `CRC mismatch, the header says ${uint32At(bytes, at + CRC_AT)}`;
@@ -49,7 +49,7 @@ export function validateStoredBatch(
  * `end`, the offset after the previous batch. Where compaction may have left a gap, it may be
  * higher, as long as the batch does not overlap the next batch in `bytes`.
  */
-export function mayFollow(
+export function isPlausibleBaseOffset(
   end: number,
   bytes: Uint8Array,
   at: number,

@@ -5,11 +5,11 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { RecordCursor, openRecordCursor } from '@relevo/record/records';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { ReadFault } from './read-plan.ts';
+import { SegmentReadFault } from './read-plan.ts';
 import type { BatchPosition } from './segment-indexes.ts';
 import type { Segment } from './segment.ts';
-import { validateStoredBatch, mayFollow } from './stored-batch.ts';
-import type { BatchCheck } from './stored-batch.ts';
+import { validateStoredBatch, isPlausibleBaseOffset } from './stored-batch.ts';
+import type { BatchValidationContext } from './stored-batch.ts';
 import type { TimeIndexEntry } from './time-index.ts';
 
 const WINDOW_BYTES = 65_536;
@@ -22,11 +22,11 @@ export interface TimestampedOffset {
   readonly leaderEpoch: LeaderEpoch;
 }
 
-export interface LookUpDeps extends BatchCheck {
+export interface LookUpDeps extends BatchValidationContext {
   readonly codecs: Decompressor | undefined;
 }
 
-export interface WantedRecord {
+export interface TimestampLookupTarget {
   readonly timestampMs: number;
   /** The log start: records below it do not count. */
   readonly from: Offset;
@@ -40,7 +40,7 @@ export interface WantedRecord {
  */
 export async function firstRecordSince(
   segment: Segment,
-  wanted: WantedRecord,
+  wanted: TimestampLookupTarget,
   deps: LookUpDeps,
 ): Promise<TimestampedOffset | undefined> {
   const entry = segment.indexes.times.floor(wanted.timestampMs);
@@ -93,7 +93,7 @@ export async function latestTimestampIn(
 async function latestOfBatches(
   segment: Segment,
   { from, to }: OffsetRange,
-  check: BatchCheck,
+  check: BatchValidationContext,
 ): Promise<number> {
   const { latest } = segment;
   if (latest !== undefined && latest.offset >= from && latest.offset < to) return latest.timestamp;
@@ -121,7 +121,7 @@ interface BatchIn {
 async function* batchesFrom(
   segment: Segment,
   place: BatchPosition,
-  check: BatchCheck,
+  check: BatchValidationContext,
 ): AsyncGenerator<BatchIn, void, undefined> {
   const end = segment.sizeBytes;
   let { position, base: expected } = place;
@@ -145,7 +145,7 @@ async function* batchesFrom(
       if (sizeInBytes > usable(bytes) - at) break;
       const isFirst = position + at === place.position;
       const isThere =
-        mayFollow(expected ?? baseOffset, bytes, at, sizeInBytes, segment.gaps) &&
+        isPlausibleBaseOffset(expected ?? baseOffset, bytes, at, sizeInBytes, segment.gaps) &&
         (!isFirst || lastOffset === (place.last ?? lastOffset));
       const problem = isThere
         ? validateStoredBatch(bytes, at, sizeInBytes, check)
@@ -160,8 +160,13 @@ async function* batchesFrom(
   }
 }
 
-const fault = (segment: Segment, position: number, what: string, byIndex: boolean): ReadFault =>
-  new ReadFault(`segment ${segment.baseOffset} at byte ${position}: ${what}`, byIndex);
+const fault = (
+  segment: Segment,
+  position: number,
+  what: string,
+  byIndex: boolean,
+): SegmentReadFault =>
+  new SegmentReadFault(`segment ${segment.baseOffset} at byte ${position}: ${what}`, byIndex);
 
 /**
  * Throws if the time index entry points into this batch, but disagrees with the batch's last offset
@@ -172,7 +177,7 @@ function checkEntry(entry: TimeIndexEntry, header: BatchHeader): void {
   const isOf = lastOffset === entry.offset && maxTimestamp === entry.timestamp;
   if (isOf || lastOffset < entry.offset || baseOffset > entry.offset) return;
   const what = `timestamp ${entry.timestamp} for offset ${entry.offset}`;
-  throw new ReadFault(
+  throw new SegmentReadFault(
     `the time index has ${what}, but the batch has ${maxTimestamp} for ${lastOffset}`,
     true,
   );
@@ -182,7 +187,7 @@ function checkEntry(entry: TimeIndexEntry, header: BatchHeader): void {
 async function firstIn(
   batch: Uint8Array,
   header: BatchHeader,
-  { timestampMs, from }: WantedRecord,
+  { timestampMs, from }: TimestampLookupTarget,
   codecs: Decompressor | undefined,
 ): Promise<TimestampedOffset | undefined> {
   const { baseOffset, maxTimestamp, partitionLeaderEpoch: leaderEpoch } = header;

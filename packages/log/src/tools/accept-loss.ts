@@ -12,7 +12,11 @@ import { defined } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
-import { encodeCheckpoint, replaceFileNow, writeFile } from '../files/checkpoint-file.ts';
+import {
+  encodeCheckpoint,
+  replaceFileDurablyBlocking,
+  writeFile,
+} from '../files/checkpoint-file.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
 import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from '../directory/failed-logs.ts';
 import {
@@ -20,24 +24,24 @@ import {
   LOG_SUFFIX,
   RECOVERY_SUFFIX,
   TEMPORARY_SUFFIX,
-  TRUNCATION_FILE,
+  TRUNCATION_CHECKPOINT_FILE,
   offsetFileName,
   parseOffsetFileName,
   parsePartitionName,
 } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import { replaceMetadataNow } from '../files/partition-metadata.ts';
-import { runNow } from '../files/steps.ts';
+import { replacePartitionMetadataFile } from '../files/partition-metadata.ts';
+import { runStepsBlocking } from '../files/steps.ts';
 import { readJournal } from '../journal/journal-reader.ts';
-import { replay } from '../journal/replay.ts';
-import { withJournal } from './journal-view.ts';
+import { replayJournaledLog } from '../journal/replay.ts';
+import { overlayJournalOnDisk } from './journal-view.ts';
 import type { JournalView } from './journal-view.ts';
 import { requiredOffsetRangeOf, verifyLog } from './verify-log.ts';
 
 const COPY_BYTES = 2 ** 20;
 const SECTOR_BYTES = 512;
 
-export interface AcceptedLoss {
+export interface AcceptedLogDataLoss {
   readonly name: string;
   readonly directory: string;
   /** The total size of the log's files that were replaced with freshly synced copies. */
@@ -49,7 +53,11 @@ export interface AcceptedLoss {
  * hold the data directory's lock. Throws a LogError, and changes nothing, if a log is not offline.
  * After a DiskError, the call can be repeated.
  */
-export function acceptLoss(disk: Disk, root: string, names: readonly string[]): AcceptedLoss[] {
+export function acceptLogDataLoss(
+  disk: Disk,
+  root: string,
+  names: readonly string[],
+): AcceptedLogDataLoss[] {
   const failed = readFailedLogs(disk, root);
   if (failed === undefined) {
     const message =
@@ -58,7 +66,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     throw new LogError('corrupt', message);
   }
   const directories = new DirectoryNames(disk, root);
-  const view = withJournal(disk, root);
+  const view = overlayJournalOnDisk(disk, root);
   const isOffline = (name: string): boolean => {
     const [why, log] = [failed.get(name)?.why, parsePartitionName(name)];
     if (why === undefined || log === undefined) return false;
@@ -79,18 +87,20 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     const directory = `${root}/${directories.claim({ topic, partition })}`;
     const found = journal.logs.get(name);
     const journaled = found?.topicId === topicId ? found : undefined;
-    if (journaled?.isJournalBacked === true) runNow(replay(journaled, target));
+    if (journaled?.isJournalBacked === true)
+      runStepsBlocking(replayJournaledLog(journaled, target));
     if (!disk.exists(directory)) {
       // The directory is lost, so create an empty log. This is the only place that does so for a
       // log that had records.
       disk.makeDirectory(directory);
-      replaceMetadataNow(disk, directory, { topicId, topic });
+      replacePartitionMetadataFile(disk, directory, { topicId, topic });
       writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));
     }
     const bytes = rewrite(disk, directory, why === 'other' || why === 'cut');
     // Replay the journal only after the files were copied, because the originals may have bad
     // sectors.
-    if (journaled?.isJournalBacked === false) runNow(replay(journaled, target));
+    if (journaled?.isJournalBacked === false)
+      runStepsBlocking(replayJournaledLog(journaled, target));
     failed.set(name, { topicId, why: 'accepted' });
     writeFailedLogs(disk, root, failed);
     return { name, directory, bytes };
@@ -130,7 +140,11 @@ function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
   }
   // Record a truncation to offset 0, so that the next start does not report missing records as
   // lost.
-  replaceFileNow(disk, `${directory}/${TRUNCATION_FILE}`, encodeCheckpoint(['to 0', 'anew']));
+  replaceFileDurablyBlocking(
+    disk,
+    `${directory}/${TRUNCATION_CHECKPOINT_FILE}`,
+    encodeCheckpoint(['to 0', 'anew']),
+  );
   return bytes;
 }
 

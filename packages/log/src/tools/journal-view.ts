@@ -3,9 +3,9 @@ import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
 import { DirectoryNames } from '../files/directory-names.ts';
-import { runNow } from '../files/steps.ts';
+import { runStepsBlocking } from '../files/steps.ts';
 import { readJournal } from '../journal/journal-reader.ts';
-import { replay } from '../journal/replay.ts';
+import { replayJournaledLog } from '../journal/replay.ts';
 import { OverlayDisk } from './overlay-disk.ts';
 
 export interface JournalView {
@@ -14,13 +14,13 @@ export interface JournalView {
   readonly damaged: ReadonlySet<string>;
 }
 
-export function withJournal(disk: Disk, root: string): JournalView {
+export function overlayJournalOnDisk(disk: Disk, root: string): JournalView {
   const view = new OverlayDisk(disk, root);
   const names = new DirectoryNames(disk, root);
   const damaged = new Set<string>();
   for (const log of readJournal(root, { disk, crc32c, names }).logs.values()) {
     try {
-      runNow(replay(log, { disk: view, root, names }));
+      runStepsBlocking(replayJournaledLog(log, { disk: view, root, names }));
     } catch (error) {
       // Ignore a disk error here: the calling tool gets the same error when it reads this log.
       if (!(error instanceof DiskError)) throw error;

@@ -5,7 +5,7 @@
  */
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
-import { parentOf, writeFile } from '../files/checkpoint-file.ts';
+import { parentDirectoryOf, writeFile } from '../files/checkpoint-file.ts';
 
 interface Entry {
   readonly isDirectory: boolean;
@@ -57,7 +57,7 @@ export class OverlayDisk implements Disk {
 
   makeDirectory(path: string): void {
     if (this.exists(path)) return;
-    this.makeDirectory(parentOf(path));
+    this.makeDirectory(parentDirectoryOf(path));
     this.#put(path, { isDirectory: true });
   }
 
@@ -73,7 +73,8 @@ export class OverlayDisk implements Disk {
   }
 
   remove(path: string): void {
-    if (this.exists(path)) this.#childrenOf(this.#get(parentOf(path))).delete(lastPart(path));
+    if (this.exists(path))
+      this.#childrenOf(this.#get(parentDirectoryOf(path))).delete(lastPart(path));
   }
 
   removeTree(path: string): void {
@@ -92,7 +93,7 @@ export class OverlayDisk implements Disk {
 
   #find(path: string): Entry | undefined {
     if (path === this.#root) return this.#top;
-    const parent = this.#covers(path) ? this.#find(parentOf(path)) : undefined;
+    const parent = this.#covers(path) ? this.#find(parentDirectoryOf(path)) : undefined;
     return parent && this.#childrenOf(parent).get(lastPart(path));
   }
 
@@ -103,7 +104,7 @@ export class OverlayDisk implements Disk {
   }
 
   #put(path: string, entry: Entry): void {
-    this.#childrenOf(this.#get(parentOf(path))).set(lastPart(path), entry);
+    this.#childrenOf(this.#get(parentDirectoryOf(path))).set(lastPart(path), entry);
   }
 
   #childrenOf(entry: Entry): Map<string, Entry> {

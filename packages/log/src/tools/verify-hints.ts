@@ -3,7 +3,7 @@
  * transaction indexes and `.recovery` files.
  */
 import type { Crc32c, Disk } from '@relevo/base/ports';
-import { listedPart } from '../producers/aborted-files.ts';
+import { listedAbortedIndexEntries } from '../producers/aborted-files.ts';
 import { readFile } from '../files/checkpoint-file.ts';
 import {
   RECOVERY_SUFFIX,
@@ -12,10 +12,10 @@ import {
   offsetFileName,
   fileOffsetsOf,
 } from '../files/file-names.ts';
-import { decodeSnapshotSteps } from '../producers/producer-snapshot.ts';
-import type { StoredSnapshot } from '../producers/producer-snapshot.ts';
+import { decodeProducerSnapshotSteps } from '../producers/producer-snapshot.ts';
+import type { StoredProducerSnapshot } from '../producers/producer-snapshot.ts';
 import { decodeRecoveryStart } from '../files/recovery-start.ts';
-import { runNow } from '../files/steps.ts';
+import { runStepsBlocking } from '../files/steps.ts';
 
 /**
  * Checks a log's producer snapshots, `.txnindex` and `.recovery` files, and yields a path and a
@@ -28,19 +28,23 @@ export function* validateAuxiliaryFiles(
 ): Generator<readonly [path: string, message: string]> {
   const pathOf = (at: number, suffix: string): string =>
     `${directory}/${offsetFileName(at, suffix)}`;
-  let latest: StoredSnapshot | undefined;
+  let latest: StoredProducerSnapshot | undefined;
   for (const at of fileOffsetsOf(disk, directory, SNAPSHOT_SUFFIX)) {
     const path = pathOf(at, SNAPSHOT_SUFFIX);
     const bytes = readFile(disk, path);
     if (bytes === undefined) continue;
-    const snapshot = runNow(decodeSnapshotSteps(bytes, crc32c));
+    const snapshot = runStepsBlocking(decodeProducerSnapshotSteps(bytes, crc32c));
     if (snapshot !== undefined) latest = snapshot;
     else yield [path, 'damaged (CRC mismatch); it will be rebuilt from an older one and the log'];
   }
   for (const index of latest?.indexes ?? []) {
     const path = pathOf(index.baseOffset, TRANSACTION_INDEX_SUFFIX);
     const bytes = readFile(disk, path);
-    if (index.lastOffset < neededFrom || listedPart(index, bytes, crc32c) !== undefined) continue;
+    if (
+      index.lastOffset < neededFrom ||
+      listedAbortedIndexEntries(index, bytes, crc32c) !== undefined
+    )
+      continue;
     const what = bytes === undefined ? 'missing' : 'it does not match the producer snapshot';
     yield [path, `${what}; it will be rebuilt from the log at the next start`];
   }

@@ -17,46 +17,46 @@ import { PERMISSIVE_BATCH_LIMITS, validateBatch } from '@relevo/record/validate'
 import { FileWindow } from '../segment/batch-scan.ts';
 import { readFile } from '../files/checkpoint-file.ts';
 import {
-  COMPACTION_FILE,
+  COMPACTION_CHECKPOINT_FILE,
   EPOCH_FILE,
   HIGH_WATERMARKS_FILE,
   LOG_STARTS_FILE,
   LOG_SUFFIX,
-  METADATA_FILE,
+  PARTITION_METADATA_FILE,
   OFFSET_INDEX_SUFFIX,
   RECOVERY_POINTS_FILE,
-  SYNCED_SUFFIX,
+  SYNCED_MARKER_FILE_SUFFIX,
   TIME_INDEX_SUFFIX,
-  TRUNCATION_FILE,
+  TRUNCATION_CHECKPOINT_FILE,
   offsetFileName,
   fileOffsetsOf,
 } from '../files/file-names.ts';
 import type { LostLog, DurableLogEntry } from '../directory/durable-logs.ts';
 import { readFailedLogs } from '../directory/failed-logs.ts';
 import type { FailedLog } from '../directory/failed-logs.ts';
-import { GAPS_ANYWHERE, readGaps } from '../files/gaps.ts';
+import { COMPACTION_GAPS_ANYWHERE, readCompactionGaps } from '../files/gaps.ts';
 import type { CompactionGaps } from '../files/gaps.ts';
 import { requiredOffsetRange } from '../recovery/required-range.ts';
 import type { RequiredOffsetRange } from '../recovery/required-range.ts';
 import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
-import { readOffsets } from '../directory/offset-checkpoint.ts';
-import type { StoredOffsets } from '../directory/offset-checkpoint.ts';
+import { readOffsetCheckpointFile } from '../directory/offset-checkpoint.ts';
+import type { CheckpointedOffsets } from '../directory/offset-checkpoint.ts';
 import { OffsetIndex } from '../segment/offset-index.ts';
 import { addRange } from '../repair/offset-ranges.ts';
 import type { OffsetRange } from '../repair/offset-ranges.ts';
 import { identifyPartition } from '../files/partition-directory.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
-import { readTruncation } from '../recovery/recovery-point.ts';
-import { firstToScan } from '../recovery/recovery.ts';
+import { readTruncationCheckpoint } from '../recovery/recovery-point.ts';
+import { firstSegmentToRecover } from '../recovery/recovery.ts';
 import { TimeIndex } from '../segment/time-index.ts';
 import { classifyInvalidTail } from '../recovery/torn-tail.ts';
 import { validateAuxiliaryFiles } from './verify-hints.ts';
 
 const WINDOW_BYTES = 2 ** 20;
 /** Maximum number of findings listed per log. The rest is only counted. */
-export const FINDINGS_MAX = 100;
+export const LOG_FINDINGS_MAX = 100;
 
-export interface Finding {
+export interface LogVerificationFinding {
   /** `note`: harmless, or repaired at the next start. */
   readonly severity: 'damage' | 'note';
   readonly path: string;
@@ -65,7 +65,7 @@ export interface Finding {
   readonly message: string;
 }
 
-export interface LogReport {
+export interface LogVerificationReport {
   readonly directory: string;
   readonly topicId: Uuid | undefined;
   readonly segments: number;
@@ -75,8 +75,8 @@ export interface LogReport {
   readonly startOffset: Offset;
   readonly endOffset: Offset;
   readonly latestEpoch: LeaderEpoch;
-  /** The problems that were found, at most `FINDINGS_MAX`. */
-  readonly findings: readonly Finding[];
+  /** The problems that were found, at most `LOG_FINDINGS_MAX`. */
+  readonly findings: readonly LogVerificationFinding[];
   /** Number of findings with severity `damage`. */
   readonly damages: number;
   /**
@@ -103,19 +103,20 @@ export interface StoredBatch {
 export function requiredOffsetRangeOf(disk: Disk, directory: string): RequiredOffsetRange {
   const slash = directory.lastIndexOf('/');
   const root = directory.slice(0, slash);
-  const stored = (file: string): StoredOffsets => readOffsets(disk, `${root}/${file}`);
+  const stored = (file: string): CheckpointedOffsets =>
+    readOffsetCheckpointFile(disk, `${root}/${file}`);
   const points = stored(RECOVERY_POINTS_FILE).offsets;
   const found = identifyPartition(disk, root, directory.slice(slash + 1), points?.keys());
   const name = found?.name ?? directory.slice(slash + 1);
-  const proof = ({ offsets, unproven }: StoredOffsets): Offset | undefined =>
+  const proof = ({ offsets, unproven }: CheckpointedOffsets): Offset | undefined =>
     unproven.has(name) ? undefined : offsets?.get(name);
-  const isTruncated = disk.exists(`${directory}/${TRUNCATION_FILE}`);
+  const isTruncated = disk.exists(`${directory}/${TRUNCATION_CHECKPOINT_FILE}`);
   return requiredOffsetRange({
     logStart: proof(stored(LOG_STARTS_FILE)),
     recoveryPoint: points?.get(name),
     highWatermark: proof(stored(HIGH_WATERMARKS_FILE)),
-    syncedSegment: fileOffsetsOf(disk, directory, SYNCED_SUFFIX).at(-1),
-    truncation: isTruncated ? readTruncation(disk, directory) : undefined,
+    syncedSegment: fileOffsetsOf(disk, directory, SYNCED_MARKER_FILE_SUFFIX).at(-1),
+    truncation: isTruncated ? readTruncationCheckpoint(disk, directory) : undefined,
   });
 }
 
@@ -123,7 +124,7 @@ export function requiredOffsetRangeOf(disk: Disk, directory: string): RequiredOf
  * What `failed-logs` in the data directory says about the log in `directory`. `failed`: a write or
  * sync failed, or the file is damaged, so that any log may have failed.
  */
-export function recordedFailure(disk: Disk, directory: string): FailedLog['why'] | undefined {
+export function recordedLogFailure(disk: Disk, directory: string): FailedLog['why'] | undefined {
   const slash = directory.lastIndexOf('/');
   const root = directory.slice(0, slash);
   const failed = readFailedLogs(disk, root);
@@ -133,7 +134,7 @@ export function recordedFailure(disk: Disk, directory: string): FailedLog['why']
 }
 
 /** Base offsets of the segments in a directory, in order. */
-export const segmentBases = (disk: Disk, directory: string): Offset[] =>
+export const listSegmentBaseOffsets = (disk: Disk, directory: string): Offset[] =>
   fileOffsetsOf(disk, directory, LOG_SUFFIX);
 
 /**
@@ -177,7 +178,7 @@ function errorOf(bytes: Uint8Array, crc32c: Crc32c): BatchError | undefined {
   }
 }
 
-export interface VerifyOptions {
+export interface VerifyLogOptions {
   readonly directory: string;
   /** What is known about the offsets that the log must contain. By default, nothing is. */
   readonly known?: RequiredOffsetRange;
@@ -186,7 +187,7 @@ export interface VerifyOptions {
    * Default: unknown.
    */
   readonly noted?: DurableLogEntry | undefined;
-  /** Why `failed-logs` lists the log, from `recordedFailure`. Default: none. */
+  /** Why `failed-logs` lists the log, from `recordedLogFailure`. Default: none. */
   readonly failure?: FailedLog['why'] | undefined;
   /**
    * Whether the log has lost synced records whose only copy was in the journal, the write-ahead
@@ -198,7 +199,7 @@ export interface VerifyOptions {
 }
 
 /** The report for a missing log. `root` is its data directory. */
-export function reportOfLost(root: string, log: LostLog): LogReport {
+export function lostLogReport(root: string, log: LostLog): LogVerificationReport {
   const directory = `${root}/${log.directory}`;
   const held =
     log.recoveryPoint === undefined || log.recoveryPoint === 0
@@ -225,9 +226,9 @@ export function reportOfLost(root: string, log: LostLog): LogReport {
 }
 
 export const verifyLog = (
-  options: VerifyOptions,
+  options: VerifyLogOptions,
   deps: { readonly disk: Disk; readonly crc32c: Crc32c },
-): LogReport => new Verification(options, deps).run();
+): LogVerificationReport => new Verification(options, deps).run();
 
 const NO_FACTS = {
   logStart: undefined,
@@ -248,7 +249,7 @@ class Verification {
   readonly #disk: Disk;
   readonly #crc32c: Crc32c;
   readonly #gaps: CompactionGaps;
-  readonly #findings: Finding[] = [];
+  readonly #findings: LogVerificationFinding[] = [];
   readonly #epochs: LeaderEpochCache = new LeaderEpochCache();
   /**
    * The offset from which crash recovery would read the log. From there on it takes the leader
@@ -266,7 +267,7 @@ class Verification {
   #expected: Offset | undefined;
   #epoch: LeaderEpoch = NO_LEADER_EPOCH;
 
-  constructor(options: VerifyOptions, deps: { readonly disk: Disk; readonly crc32c: Crc32c }) {
+  constructor(options: VerifyLogOptions, deps: { readonly disk: Disk; readonly crc32c: Crc32c }) {
     this.#directory = options.directory;
     this.#known = options.known ?? requiredOffsetRange(NO_FACTS);
     this.#heldRecords = options.noted !== undefined || this.#known.syncedEnd > 0;
@@ -276,17 +277,18 @@ class Verification {
     this.#isClosed = options.cleanShutdown === true;
     this.#disk = deps.disk;
     this.#crc32c = deps.crc32c;
-    this.#gaps = readGaps(deps.disk, options.directory);
+    this.#gaps = readCompactionGaps(deps.disk, options.directory);
   }
 
-  run(): LogReport {
+  run(): LogVerificationReport {
     const directory = this.#directory;
     const { start, syncedEnd } = this.#known;
     const bases = this.#basesFrom(start);
     const topicId = readTopicId(this.#disk, directory);
     this.#intact = { to: start ?? bases[0] ?? (0 as Offset), damages: 0 };
     this.#assertSegments(bases);
-    this.#readFrom = bases[firstToScan(bases, this.#known.recoveryPoint)] ?? (0 as Offset);
+    this.#readFrom =
+      bases[firstSegmentToRecover(bases, this.#known.recoveryPoint)] ?? (0 as Offset);
     for (const [at, base] of bases.entries()) this.#segment(base, bases[at + 1]);
     const endOffset = this.#expected ?? (0 as Offset);
     if (endOffset < syncedEnd) {
@@ -297,7 +299,7 @@ class Verification {
     if (topicId === undefined || bases.length === 0) this.#judgeMissing(topicId, bases.length);
     if (topicId !== undefined && topicId !== (this.#notedId ?? topicId)) {
       const message = `it has topic id ${topicId}, but durable-logs has ${this.#notedId}`;
-      this.#damage(`${directory}/${METADATA_FILE}`, message);
+      this.#damage(`${directory}/${PARTITION_METADATA_FILE}`, message);
     }
     if (this.#failure === 'failed') {
       const message =
@@ -309,9 +311,9 @@ class Verification {
       const message = 'some of its records were only in the journal, and are missing there';
       this.#damage(directory, message);
     }
-    if (this.#gaps.below === GAPS_ANYWHERE) {
+    if (this.#gaps.below === COMPACTION_GAPS_ANYWHERE) {
       this.#note(
-        `${directory}/${COMPACTION_FILE}`,
+        `${directory}/${COMPACTION_CHECKPOINT_FILE}`,
         'damaged: gaps are accepted anywhere in the log',
       );
     }
@@ -343,7 +345,7 @@ class Verification {
    * back.
    */
   #basesFrom(start: Offset | undefined): Offset[] {
-    const bases = segmentBases(this.#disk, this.#directory);
+    const bases = listSegmentBaseOffsets(this.#disk, this.#directory);
     const from = bases.findLastIndex((base) => base <= (start ?? 0));
     return bases.slice(Math.max(0, from));
   }
@@ -370,7 +372,7 @@ class Verification {
   #judgeMissing(topicId: Uuid | undefined, segments: number): void {
     const [path, what] =
       topicId === undefined
-        ? [`${this.#directory}/${METADATA_FILE}`, 'missing or damaged']
+        ? [`${this.#directory}/${PARTITION_METADATA_FILE}`, 'missing or damaged']
         : [this.#directory, 'it has no segment'];
     if (this.#heldRecords || this.#batches > 0) {
       this.#damage(path, `${what}: the broker will not open the log`);
@@ -566,8 +568,8 @@ class Verification {
     this.#add({ severity: 'note', path, message, ...(position !== undefined && { position }) });
   }
 
-  #add(finding: Finding): void {
-    if (this.#findings.length < FINDINGS_MAX) this.#findings.push(finding);
+  #add(finding: LogVerificationFinding): void {
+    if (this.#findings.length < LOG_FINDINGS_MAX) this.#findings.push(finding);
   }
 }
 

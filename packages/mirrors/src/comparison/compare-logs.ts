@@ -11,12 +11,12 @@
  * If there are too many suspects, the keys are split by their digests, and each half gets its own passes.
  */
 import { bytesEqual } from '@relevo/base/bytes';
-import { KeyDigest, SECRET_BYTES } from '@relevo/log/compaction/key-digest';
+import { KeyDigest, KEY_DIGEST_SECRET_BYTES } from '@relevo/log/compaction/key-digest';
 import { MAGIC_AT, sequenceAfter } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { verifyCrc } from '@relevo/record/validate';
 import { LatestValuesByKey } from './latest-values-by-key.ts';
-import type { KeyVersion } from './latest-values-by-key.ts';
+import type { LatestRecordOfKey } from './latest-values-by-key.ts';
 import { LogCursor } from './log-cursor.ts';
 import type { ComparedLog, LogCursorDeps } from './log-cursor.ts';
 
@@ -24,9 +24,9 @@ const SUSPECTS_MAX = 250_000;
 const SLICES_MAX = 1_024;
 const SIDES = ['source', 'copy'] as const;
 const OTHER = { source: 'copy', copy: 'source' } as const;
-export type ComparisonSide = (typeof SIDES)[number];
+export type LogComparisonSide = (typeof SIDES)[number];
 
-export interface LogComparison extends Record<ComparisonSide, ComparedLog> {
+export interface LogComparison extends Record<LogComparisonSide, ComparedLog> {
   readonly isCompacted: boolean;
   /**
    * The range of offsets to compare, and how far the current scan of it has come: the offset
@@ -50,7 +50,7 @@ export async function compareLogs(
   deps: LogCursorDeps,
   logs: LogComparison,
 ): Promise<LogDifference | undefined> {
-  const hash = new KeyDigest(deps.random.bytes(SECRET_BYTES));
+  const hash = new KeyDigest(deps.random.bytes(KEY_DIGEST_SECRET_BYTES));
   const units = new Uint16Array(hash.digest.buffer);
   const slices = [{ index: 0, count: 1 }];
   let unknown: LogDifference | undefined;
@@ -76,9 +76,9 @@ type KeyOf = (cursor: LogCursor) => string | undefined;
  * A record that one of the two logs lacks. `producerId` is -1 unless the record's transaction is
  * open at the end of the compared range.
  */
-type Missing = KeyVersion & { readonly key: string; readonly producerId: number };
+type Missing = LatestRecordOfKey & { readonly key: string; readonly producerId: number };
 
-const lacks = (side: ComparisonSide, offset: number, what = 'record'): string =>
+const lacks = (side: LogComparisonSide, offset: number, what = 'record'): string =>
   `offset ${offset}: the ${side} lacks this ${what}`;
 
 class ComparisonPass {
@@ -194,7 +194,7 @@ class ComparisonPass {
     }
   }
 
-  #noteUnshared(side: ComparisonSide, cursor: LogCursor): LogDifference | undefined {
+  #noteUnshared(side: LogComparisonSide, cursor: LogCursor): LogDifference | undefined {
     const { offset, header, record } = cursor;
     if (header.isControl && this.#values[OTHER[side]].open.has(header.producerId))
       return { kind: 'suspected', text: lacks(OTHER[side], offset, 'transaction marker') };
@@ -215,7 +215,7 @@ class ComparisonPass {
    * other log. A missing tombstone matters only if `side` still has an older value of the key.
    * Where that is unknown, the key is added to `deleted`, to be checked in a second scan.
    */
-  #missingIn(side: ComparisonSide, deleted: string[]): Missing[] {
+  #missingIn(side: LogComparisonSide, deleted: string[]): Missing[] {
     const [own, other] = [this.#values[side], this.#values[OTHER[side]]];
     const missing: Missing[] = [];
     for (const [key, version] of other.committed) {
@@ -238,7 +238,7 @@ class ComparisonPass {
    * Checks whether compaction is the reason why one log (`side`) lacks the `missing` records.
    * Returns undefined if so, that is, if each was aborted or has a newer record with the same key.
    */
-  async #explain(side: ComparisonSide, missing: Missing[]): Promise<LogDifference | undefined> {
+  async #explain(side: LogComparisonSide, missing: Missing[]): Promise<LogDifference | undefined> {
     if (missing.length === 0) return undefined;
     const [log, values, start] = [
       this.#logs[side],

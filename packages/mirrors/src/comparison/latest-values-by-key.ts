@@ -6,20 +6,20 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { LogCursor } from './log-cursor.ts';
 
-export interface KeyVersion {
+export interface LatestRecordOfKey {
   readonly offset: number;
   readonly hasValue: boolean;
 }
 
-const ABSENT: KeyVersion = { offset: -1, hasValue: false };
+const ABSENT: LatestRecordOfKey = { offset: -1, hasValue: false };
 
 export class LatestValuesByKey {
-  readonly committed: Map<string, KeyVersion> = new Map();
+  readonly committed: Map<string, LatestRecordOfKey> = new Map();
   /** The last record of each key in the open transactions, by producer id and key. */
-  readonly open: Map<number, Map<string, KeyVersion>> = new Map();
+  readonly open: Map<number, Map<string, LatestRecordOfKey>> = new Map();
   openVersions = 0;
 
-  of(key: string): KeyVersion {
+  of(key: string): LatestRecordOfKey {
     return this.committed.get(key) ?? ABSENT;
   }
 
@@ -52,7 +52,7 @@ export class LatestValuesByKey {
   #transactionOf({
     isTransactional,
     producerId,
-  }: BatchHeader): Map<string, KeyVersion> | undefined {
+  }: BatchHeader): Map<string, LatestRecordOfKey> | undefined {
     if (!isTransactional) return undefined;
     if (!this.open.has(producerId)) this.open.set(producerId, new Map());
     return this.open.get(producerId);

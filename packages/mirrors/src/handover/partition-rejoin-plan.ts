@@ -6,7 +6,7 @@
 import type { Ports } from '@relevo/base/ports';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
-import { formatFinding, groupBy } from '../copy-support.ts';
+import { formatMessageWithNames, groupBy } from '../copy-support.ts';
 import { formatOffsetCount } from '../leftovers.ts';
 import { fetchSourceOffsets, readSourceTopicSettings } from '../source-topics.ts';
 import type { SourceCluster } from '../source/source.ts';
@@ -67,14 +67,14 @@ export async function planPartitionRejoin(
  * Returns warnings for a topic that is to become a mirror: which partitions must be copied from
  * scratch, and whether records that never reached the other cluster were already deleted here.
  */
-export function rejoinWarnings(
+export function mirrorRejoinWarnings(
   name: string,
   cut: TruncationPoint,
   course: readonly PartitionRejoinPlan[],
 ): string[] {
   const whole = course.filter(({ whyWhole }) => whyWhole !== undefined);
   const warnings = groupBy(whole, ({ whyWhole }) => whyWhole).flatMap(([why, all]) =>
-    formatFinding(
+    formatMessageWithNames(
       `topic "${name}" is emptied here and copied whole, because ${why}; partitions`,
       all.map(({ partition }) => String(partition)),
     ),

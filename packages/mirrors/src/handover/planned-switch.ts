@@ -7,23 +7,27 @@ import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import { sleep } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
+import { TOPIC_FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
 import { problemTextOf, withRetryAdvice } from '@relevo/domain/transient-errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
-import { formatFinding } from '../copy-support.ts';
-import { haltReason } from '../mirror-link.ts';
+import { formatMessageWithNames } from '../copy-support.ts';
+import { mirroringHaltReason } from '../mirror-link.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import {
   sendRelevoRequest,
-  describeAtSource,
-  NEEDS_RELEVO_MESSAGE,
+  describeMirrorSourceTopics,
+  NEEDS_RELEVO_SOURCE_MESSAGE,
 } from '../moments/ask-source.ts';
-import { deletedCopyWarnings } from '../mirror-plans.ts';
+import { deletedMirrorTopicWarnings } from '../mirror-plans.ts';
 import { schemaContextWarnings } from '../topic-contexts.ts';
 import type { RunningMirror, RunningMirrorDeps } from '../running-mirror.ts';
-import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from '../source-topics.ts';
-import { SourceError } from '../source/source.ts';
+import {
+  fetchSourceOffsets,
+  topicsSelectedByMirror,
+  unmirrorableTopicReason,
+} from '../source-topics.ts';
+import { MirrorSourceError } from '../source/source.ts';
 
 /** Kafka's codes in IncrementalAlterConfigs. */
 const TOPIC_RESOURCE = 2;
@@ -43,13 +47,13 @@ export async function planSwitchover(
   isAll: boolean,
 ): Promise<MirrorPlan> {
   const { link } = mirror;
-  const described = await describeAtSource(link.source, entries);
+  const described = await describeMirrorSourceTopics(link.source, entries);
   if (described === undefined)
     return {
       topics: [],
       groups: [],
       warnings: [],
-      blockers: [`${NEEDS_RELEVO_MESSAGE}: use "relevo mirror promote"`],
+      blockers: [`${NEEDS_RELEVO_SOURCE_MESSAGE}: use "relevo mirror promote"`],
     };
   const names = new Set(entries.map(({ name }) => name));
   const warnings = [
@@ -62,17 +66,17 @@ export async function planSwitchover(
   warnings.push(...(await schemaContextWarnings(deps, link, sources)));
   const blockers = entries.flatMap((entry) => {
     let why =
-      haltReason(deps.image(), link, entry) ??
-      unusableTopicReason(metadata.topics.get(entry.name), entry.sourceTopicId);
+      mirroringHaltReason(deps.image(), link, entry) ??
+      unmirrorableTopicReason(metadata.topics.get(entry.name), entry.sourceTopicId);
     if (described.get(entry.name)?.isMirrored === true) why ??= 'the source itself only mirrors it';
     return why === undefined ? [] : `topic "${entry.name}": ${why}`;
   });
   const known = new Set(topicsOfMirror(deps.image(), link.name).map(({ name }) => name));
   const missing = isAll
-    ? selectedTopics(link, metadata).filter(({ name }) => !known.has(name))
+    ? topicsSelectedByMirror(link, metadata).filter(({ name }) => !known.has(name))
     : [];
   blockers.push(
-    ...formatFinding(
+    ...formatMessageWithNames(
       'these topics have no copy yet; try again shortly, or choose others with --topics',
       missing.map(({ name }) => name),
     ),
@@ -108,13 +112,13 @@ export async function planSwitchover(
       continue;
     }
     blockers.push(
-      ...formatFinding(
+      ...formatMessageWithNames(
         `writes would pause for over ${CATCH_UP_MS / 1000} s; wait until these topics have caught up`,
         behind,
       ),
     );
     const reported = reports.flatMap((report) => [...report.problems, ...report.warnings]);
-    if (isAll) reported.push(...deletedCopyWarnings(deps, link, metadata));
+    if (isAll) reported.push(...deletedMirrorTopicWarnings(deps, link, metadata));
     return { topics, groups, blockers, warnings: [...new Set([...warnings, ...reported])] };
   }
 }
@@ -142,7 +146,7 @@ export async function freezeSourceTopics(
       if (busy === undefined) return ends;
       why = `a write or transaction in "${busy.name}" does not end`;
     } catch (error) {
-      if (!(error instanceof SourceError)) throw error;
+      if (!(error instanceof MirrorSourceError)) throw error;
       why = error.message;
     }
   }
@@ -154,7 +158,7 @@ export async function freezeSourceTopics(
  * lifts only blocks that were set before this call, and rejects if this call could not reach the
  * source.
  */
-export async function prepareUnfreeze(
+export async function prepareSourceTopicUnfreeze(
   link: () => MirrorLink,
 ): Promise<(entries: readonly MirroredTopic[]) => Promise<void>> {
   const asked = sendRelevoRequest(link().source, {});
@@ -174,7 +178,7 @@ async function changeFreeze(
   entries: readonly MirroredTopic[],
   change: 'freeze' | 'check',
 ): Promise<void> {
-  const configs = [{ name: FROZEN_SETTING, configOperation: SET_OPERATION, value: 'true' }];
+  const configs = [{ name: TOPIC_FROZEN_SETTING, configOperation: SET_OPERATION, value: 'true' }];
   const resources = entries.map(({ name }) => ({
     resourceType: TOPIC_RESOURCE,
     resourceName: name,
@@ -188,10 +192,10 @@ async function changeFreeze(
   const why = isDenied
     ? "the mirror's user needs the right AlterConfigs on it"
     : failed.errorMessage;
-  const text = `${FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`;
+  const text = `${TOPIC_FROZEN_SETTING} of "${failed.resourceName}" cannot be changed at the source: ${why}`;
   // Mark the error as retriable only in a dry run (`check`). Retrying a real request could make the
   // source's topics read-only after the operator has cancelled the switchover.
-  throw new SourceError(
+  throw new MirrorSourceError(
     change === 'check' ? withRetryAdvice(errorCodeOf(failed.errorCode), text) : text,
   );
 }

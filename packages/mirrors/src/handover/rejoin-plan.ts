@@ -3,56 +3,61 @@
  * Finds the topics that both clusters have, and the offsets at which their logs diverge.
  */
 import { Semaphore } from '@relevo/base/semaphore';
-import { STRANDED_PREFIX } from '@relevo/domain/stranded-topics';
-import type { TopicTransition } from '@relevo/controller/mirrors/mirror-changes';
+import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
+import type { MirroredTopicTransition } from '@relevo/controller/mirrors/mirror-changes';
 import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
-import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
+import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
-import { notAdopted } from '../mirror-coordinator.ts';
-import { formatFinding } from '../copy-support.ts';
+import { topicNotAdoptedMessage } from '../mirror-coordinator.ts';
+import { formatMessageWithNames } from '../copy-support.ts';
 import { formatOffsetCount } from '../leftovers.ts';
 import type { MirrorLink } from '../mirror-link.ts';
-import { describeAtSource, NEEDS_RELEVO_MESSAGE } from '../moments/ask-source.ts';
+import { describeMirrorSourceTopics, NEEDS_RELEVO_SOURCE_MESSAGE } from '../moments/ask-source.ts';
 import { planMirrorDefinition } from '../mirror-plans.ts';
 import type { MirrorPlansDeps } from '../mirror-plans.ts';
-import { fetchSourceOffsets, selectedTopics } from '../source-topics.ts';
+import { fetchSourceOffsets, topicsSelectedByMirror } from '../source-topics.ts';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceMetadata } from '../source/source.ts';
-import { countOffsets, planPartitionRejoin, rejoinWarnings } from './partition-rejoin-plan.ts';
+import {
+  countOffsets,
+  planPartitionRejoin,
+  mirrorRejoinWarnings,
+} from './partition-rejoin-plan.ts';
 import { safeTruncationOffsets } from './rewind-offsets.ts';
 import { strandedTopicName } from './stranded-records.ts';
 
 const TOPICS_AT_ONCE = 16;
 
-export interface RejoinPlan extends MirrorPlan {
-  readonly transitions: readonly TopicTransition[];
+export interface MirrorRejoinPlan extends MirrorPlan {
+  readonly transitions: readonly MirroredTopicTransition[];
 }
 
 type Forecast = Pick<MirrorPlan, 'topics' | 'warnings'>;
 
-export async function planRejoin(
+export async function planMirrorRejoin(
   deps: MirrorPlansDeps,
   link: MirrorLink,
   metadata: SourceMetadata,
-): Promise<RejoinPlan> {
+): Promise<MirrorRejoinPlan> {
   const image = deps.image();
-  const selected = selectedTopics(link, metadata);
-  const described = await describeAtSource(link.source, selected);
+  const selected = topicsSelectedByMirror(link, metadata);
+  const described = await describeMirrorSourceTopics(link.source, selected);
   if (described === undefined)
     return {
       topics: [],
       groups: [],
       warnings: [],
       transitions: [],
-      blockers: [NEEDS_RELEVO_MESSAGE],
+      blockers: [NEEDS_RELEVO_SOURCE_MESSAGE],
     };
   const own = [...image.topicsById.values()].filter(
-    ({ id, name, internal }) => !internal && link.selectsTopic(name) && !readOnlyTopic(image, id),
+    ({ id, name, internal }) =>
+      !internal && link.selectsTopic(name) && !unpromotedMirrorTopic(image, id),
   );
   // `planMirrorDefinition` skips topics that were mirrored in the past and are writable now. They are to
   // be mirrored again, so remove them from its metadata, which makes it check them as new topics.
@@ -64,7 +69,7 @@ export async function planRejoin(
     link,
     metadata,
   );
-  const expected = new Set(selected.map(({ name }) => notAdopted(name)));
+  const expected = new Set(selected.map(({ name }) => topicNotAdoptedMessage(name)));
   const blockers = usual.blockers.filter((one) => !expected.has(one));
   for (const { name, topicId, mirror } of mirroredTopics.values())
     if (mirror !== link.name && described.has(name) && image.topicsById.has(topicId))
@@ -73,13 +78,13 @@ export async function planRejoin(
       );
   const alone = own
     .map(({ name }) => name)
-    .filter((name) => !described.has(name) && !name.startsWith(STRANDED_PREFIX));
+    .filter((name) => !described.has(name) && !name.startsWith(STRANDED_TOPIC_PREFIX));
   const warnings = [
     ...usual.warnings,
-    ...formatFinding('these topics exist only here, and stay as they are', alone),
+    ...formatMessageWithNames('these topics exist only here, and stay as they are', alone),
   ];
   const topics = usual.topics.filter(({ name }) => !image.topicsByName.has(name));
-  const transitions: TopicTransition[] = [];
+  const transitions: MirroredTopicTransition[] = [];
   const sourceEnds = await fetchSourceOffsets(link.source, selected, 'latest');
   const slots = new Semaphore(TOPICS_AT_ONCE);
   const forecasts: Promise<Forecast>[] = [];
@@ -141,14 +146,14 @@ async function forecast(
     { name, cut, logs },
     { source, clock: deps.clock, reachable },
   );
-  warnings.push(...rejoinWarnings(name, cut, course));
+  warnings.push(...mirrorRejoinWarnings(name, cut, course));
   const stranded = countOffsets(course, ({ startOffset, endOffset }, at) => [
     Math.max(startOffset, cut.ends[at] ?? 0),
     endOffset,
   ]);
   if (stranded > 0)
     warnings.push(
-      `topic "${name}" has ${formatOffsetCount(stranded)} that the source lacks: their records move to a topic "${STRANDED_PREFIX}…", unless they are aborted or expire first`,
+      `topic "${name}" has ${formatOffsetCount(stranded)} that the source lacks: their records move to a topic "${STRANDED_TOPIC_PREFIX}…", unless they are aborted or expire first`,
     );
   const shared = countOffsets(course, ({ startOffset, endOffset, copyFrom }, at) => [
     Math.max(startOffset, copyFrom),
@@ -156,7 +161,7 @@ async function forecast(
   ]);
   if (shared > 0)
     warnings.push(
-      `topic "${name}" gets ${formatOffsetCount(shared)} again from the source: the old copy is saved first in a topic "${STRANDED_PREFIX}…", which needs room here`,
+      `topic "${name}" gets ${formatOffsetCount(shared)} again from the source: the old copy is saved first in a topic "${STRANDED_TOPIC_PREFIX}…", which needs room here`,
     );
   const lag = countOffsets(sourceEnds, (end, at) => [course[at]?.copyFrom ?? 0, end]);
   return { topics: [{ name, partitions: sourceEnds.length, lag }], warnings };
@@ -174,7 +179,7 @@ function cutBetween(
     return 'it is not promoted at the source: switch or fail over there first';
   if (successor.isFrozen)
     return 'it is frozen at the source, which is the old site: run this command there';
-  const fork = forkBetween(own, timeline);
+  const fork = timelineForkBetween(own, timeline);
   if (fork === undefined)
     return 'it shares no history with the topic at the source: use --exclude, or delete it here if nobody needs its records';
   if (topic.partitions.length > partitions)

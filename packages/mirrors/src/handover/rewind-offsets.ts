@@ -13,7 +13,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { pointerOf } from '@relevo/controller/parts/archive';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { BrokerCalls } from '../broker-services.ts';
@@ -62,7 +62,7 @@ export async function safeTruncationOffsets(
     if (end <= 0) return end;
     const replicas = all.filter(({ partition }) => partition === number);
     const isLed = replicas.some(({ broker }) => broker === topic.partitions[number]?.leader);
-    if (!isLed || pointerOf(image, topicId, number).seed !== undefined)
+    if (!isLed || archivePointerOf(image, topicId, number).seed !== undefined)
       throw new ApiError(
         'LEADER_NOT_AVAILABLE',
         `${topic.name}-${number} has no working leader yet`,

@@ -13,7 +13,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
-import { STRANDED_PREFIX } from '@relevo/domain/stranded-topics';
+import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
@@ -24,7 +24,7 @@ import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-pe
 import type {
   BrokerCalls,
   MirrorControllerCalls,
-  ImageWaits,
+  ClusterImageWaiter,
   LeaderCalls,
   LogOffsets,
 } from '../broker-services.ts';
@@ -59,7 +59,7 @@ type OldCopy = 'whole' | 'tail';
 
 export interface StrandedRecordBackupDeps extends LogCursorDeps {
   readonly image: () => ClusterImage;
-  readonly admin: ImageWaits;
+  readonly admin: ClusterImageWaiter;
   readonly controller: MirrorControllerCalls;
   readonly brokerCalls: BrokerCalls;
   readonly leaders: LeaderCalls;
@@ -86,7 +86,7 @@ export function strandedTopicName(
   // oxlint-disable-next-line no-restricted-globals -- it only formats the clock's time
   const time = new Date(clock.wallMs()).toISOString().slice(0, 19).replaceAll(/[-:]/g, '');
   const unique = Math.floor(random.float() * 0x10000).toString(16);
-  return `${STRANDED_PREFIX}${time}-${unique}.${name.length > NAME_LENGTH_MAX ? topicId : name}`;
+  return `${STRANDED_TOPIC_PREFIX}${time}-${unique}.${name.length > NAME_LENGTH_MAX ? topicId : name}`;
 }
 
 /** Lists the backup topics that were made of this topic before it was truncated to become a mirror. */
@@ -96,7 +96,7 @@ export const earlierStrandedTopics = (image: ClusterImage, { id, name }: LiveTop
   );
 
 /** The RPC that appends a batch to a backup topic. To prevent duplicates, the log must end at `baseOffset`. */
-export const saveStrandedRoute = (partitions: PartitionIo): Route =>
+export const saveStrandedRecordsRoute = (partitions: PartitionIo): Route =>
   route(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
     const options = {
       origin: 'service',

@@ -18,7 +18,7 @@ import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { problemTextOf } from '@relevo/domain/transient-errors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { abridgedList, formatFinding, groupBy } from '../copy-support.ts';
+import { abridgedList, formatMessageWithNames, groupBy } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
 import { saveFirstFailoverPoint } from '../moments/first-failover-point.ts';
@@ -26,7 +26,7 @@ import type { FirstFailoverPointDeps } from '../moments/first-failover-point.ts'
 import { readMirroredState } from '../moments/stored-state.ts';
 import type { StateImport } from '../state/state-import.ts';
 import type { MirrorClusterProgress } from '../status.ts';
-import { planPartitionRejoin, rejoinWarnings } from './partition-rejoin-plan.ts';
+import { planPartitionRejoin, mirrorRejoinWarnings } from './partition-rejoin-plan.ts';
 import type { PartitionRejoinPlan } from './partition-rejoin-plan.ts';
 import { safeTruncationOffsets } from './rewind-offsets.ts';
 import type { TruncationOffsetsDeps } from './rewind-offsets.ts';
@@ -114,7 +114,9 @@ export class TopicTruncator {
       if (phase === 'rewinding' && ends.join() !== cut.ends.join()) short.add(entry.name);
       return { ...entry, cut: { ...cut, ends } };
     });
-    for (const note of formatFinding('these copies have lost records of the moment', [...short]))
+    for (const note of formatMessageWithNames('these copies have lost records of the moment', [
+      ...short,
+    ]))
       this.#notes.add(note);
     const moment = image.mirrorMoments.get(name);
     if (phase === 'rejoining') {
@@ -131,7 +133,7 @@ export class TopicTruncator {
     const inexact = all.filter(
       ({ cut }) => phase === 'rewinding' && !(cut.isConsistent && isWhole),
     );
-    for (const note of formatFinding(
+    for (const note of formatMessageWithNames(
       'if a rejoin had not copied everything again, the missing records are in its old copy',
       inexact.flatMap(({ topic }) => earlierStrandedTopics(image, topic)),
     ))
@@ -211,7 +213,8 @@ export class TopicTruncator {
         'OFFSET_NOT_AVAILABLE',
         `the cut of topic "${name}" has moved during its save`,
       );
-    for (const note of [...rejoinWarnings(name, cut, course), ...notes]) this.#notes.add(note);
+    for (const note of [...mirrorRejoinWarnings(name, cut, course), ...notes])
+      this.#notes.add(note);
     return ends;
   }
 

@@ -10,8 +10,8 @@ import type { Ports } from '@relevo/base/ports';
 import { sha256Hex } from '@relevo/base/sha256';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { lastNameOf } from '@relevo/controller/metadata/topic-image';
-import { MASKABLE_TOPICS, redactRecord } from '@relevo/coordination/carried/masks';
+import { lastTopicNameOf } from '@relevo/controller/metadata/topic-image';
+import { REDACTABLE_INTERNAL_TOPICS, redactRecord } from '@relevo/coordination/carried/masks';
 import type { RedactionMask } from '@relevo/coordination/carried/masks';
 import { readBatchHeader, writeCrc } from '@relevo/record/batch-header';
 import { RecordCursor } from '@relevo/record/records';
@@ -19,7 +19,7 @@ import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { maskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { MaskedPosition, MaskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { Access, Caller } from '../broker-services.ts';
+import type { MirrorAccessControl, Caller } from '../broker-services.ts';
 import type { LocalCoordinators } from '../state/adoptions.ts';
 
 const PARTITION_BYTES = 256 * 1024;
@@ -28,7 +28,7 @@ const POSITIONS_MAX = 200;
 
 export interface AclFilteredLogsDeps extends Pick<Ports, 'crc32c' | 'timers'> {
   readonly image: () => ClusterImage;
-  readonly access: Access;
+  readonly access: MirrorAccessControl;
   readonly partitions: PartitionIo;
   readonly localState: LocalCoordinators;
 }
@@ -50,7 +50,7 @@ export class AclFilteredLogs {
       return digest;
     });
     const renamed = [...storedTopics.values()].flatMap((topic) =>
-      lastNameOf(topic) === topic.storageName ? [] : `${topic.id} ${lastNameOf(topic)}`,
+      lastTopicNameOf(topic) === topic.storageName ? [] : `${topic.id} ${lastTopicNameOf(topic)}`,
     );
     return digestOf([
       ...rules,
@@ -74,7 +74,7 @@ export class AclFilteredLogs {
 
   async #readOne(caller: Caller, position: MaskedPosition): Promise<MaskedRead> {
     const { image, partitions, crc32c } = this.#deps;
-    const topic = MASKABLE_TOPICS.find(
+    const topic = REDACTABLE_INTERNAL_TOPICS.find(
       (name) => image().topicsByName.get(name)?.id === position.topicId,
     );
     if (topic === undefined)
@@ -112,8 +112,8 @@ export class AclFilteredLogs {
     const { image, access, localState } = this.#deps;
     const stores = topic === SHARE_STATE_TOPIC ? await localState.stores(partition) : [];
     const stored = [...image().storedTopics.values()];
-    const byId = new Map<string, string>(stored.map((one) => [one.id, lastNameOf(one)]));
-    const byStorage = new Map(stored.map((one) => [one.storageName, lastNameOf(one)]));
+    const byId = new Map<string, string>(stored.map((one) => [one.id, lastTopicNameOf(one)]));
+    const byStorage = new Map(stored.map((one) => [one.storageName, lastTopicNameOf(one)]));
     const shows = (group: string, name: string | undefined): boolean =>
       access.allows(caller, 'describeGroup', 'group', group) &&
       // The name is undefined if the topic was deleted for good, so its ACLs cannot be checked.

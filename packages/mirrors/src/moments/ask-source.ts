@@ -12,10 +12,10 @@ import type {
   SourceAnswer,
   SourceQuestion,
 } from '@relevo/rpc/gen/cluster/mirror-source';
-import { SourceError, UnsupportedApiError } from '../source/source.ts';
+import { MirrorSourceError, UnsupportedApiError } from '../source/source.ts';
 import type { SourceCluster } from '../source/source.ts';
 
-export const NEEDS_RELEVO_MESSAGE =
+export const NEEDS_RELEVO_SOURCE_MESSAGE =
   'the source must be a Relevo cluster with metadata.version 17 or later';
 
 /** Sends a Relevo-specific request to the source. Returns undefined if the source is Kafka or an older Relevo. */
@@ -39,7 +39,7 @@ export async function sendRelevoRequest(
     // A request to unblock writes to the source's topics (a "thaw") must not be retried: a new
     // switchover may have blocked them again meanwhile. So do not mark its error as retriable.
     const isThaw = question.thawAfter !== undefined;
-    throw new SourceError(isThaw ? text : withRetryAdvice(errorCodeOf(errorCode), text));
+    throw new MirrorSourceError(isThaw ? text : withRetryAdvice(errorCodeOf(errorCode), text));
   } catch (error) {
     if (error instanceof UnsupportedApiError) return undefined;
     throw error;
@@ -47,7 +47,7 @@ export async function sendRelevoRequest(
 }
 
 /** Returns Relevo-specific details of the source's topics. Undefined if the source is Kafka or an older Relevo. */
-export async function describeAtSource(
+export async function describeMirrorSourceTopics(
   source: SourceCluster,
   topics: readonly { readonly name: string }[],
 ): Promise<ReadonlyMap<string, DescribedTopic> | undefined> {

@@ -6,13 +6,13 @@
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
-import { MOMENT_TOPICS } from '@relevo/coordination/carried/masks';
+import { CONSISTENT_FAILOVER_TOPICS } from '@relevo/coordination/carried/masks';
 import type { DescribedTopic, SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import { formatFinding } from '../copy-support.ts';
+import { formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { fetchSourceOffsets } from '../source-topics.ts';
-import { SourceError } from '../source/source.ts';
-import { readStateViaKafkaApi, SourceState } from '../state/source-state.ts';
+import { MirrorSourceError } from '../source/source.ts';
+import { readGroupStateViaKafkaApi, SourceCoordinatorState } from '../state/source-state.ts';
 import type {
   MirroredState,
   SourceStateDeps,
@@ -23,7 +23,7 @@ import { sendRelevoRequest } from './ask-source.ts';
 const FINAL_READS_MAX = 5;
 
 export type FailoverPointReaderDeps = SourceStateDeps &
-  Parameters<typeof readStateViaKafkaApi>[1] &
+  Parameters<typeof readGroupStateViaKafkaApi>[1] &
   Pick<Ports, 'clock'>;
 
 export type TopicAtFailoverPoint = Pick<
@@ -44,7 +44,7 @@ export class FailoverPointReader {
   warnings: readonly string[] = [];
   readonly #link: MirrorLink;
   readonly #deps: FailoverPointReaderDeps;
-  #exact: SourceState | undefined;
+  #exact: SourceCoordinatorState | undefined;
   #inexact: MirroredState = new Map();
   #changes = new Map<string, Uint8Array | null>();
 
@@ -73,18 +73,20 @@ export class FailoverPointReader {
     });
     this.warnings = answer ? whyInexact(answer) : [];
     if (answer === undefined || this.warnings.length > 0) return this.#readInexact(topics, answer);
-    if (answer.topics.length === 0) throw new SourceError('the source shows none of the topics');
+    if (answer.topics.length === 0)
+      throw new MirrorSourceError('the source shows none of the topics');
     if (this.#exact === undefined) this.#replaceState(new Map());
-    this.#exact ??= new SourceState(this.#link, this.#deps);
+    this.#exact ??= new SourceCoordinatorState(this.#link, this.#deps);
     const { changes, committed, isExact, hasPendingOffsets } = await this.#exact.advance(answer);
     for (const [key, value] of changes) this.#changes.set(key, value);
     // The group state is incomplete if the source compacted its internal topics during the read.
     // Retry at once if this is the last read before the mirrored topics become writable.
     if (!isExact && isFinal && attempt < FINAL_READS_MAX)
       return this.read(topics, isFinal, attempt + 1);
-    if (!isExact) throw new SourceError("the source has just compacted its coordinators' logs");
+    if (!isExact)
+      throw new MirrorSourceError("the source has just compacted its coordinators' logs");
     if (isFinal && hasPendingOffsets)
-      throw new SourceError(
+      throw new MirrorSourceError(
         'a transaction with offsets is open at the source: let it end or time out',
       );
     return { timeMs: answer.timeMs, isExact, committed, topics: byName(answer.topics) };
@@ -96,7 +98,9 @@ export class FailoverPointReader {
   ): Promise<FailoverPoint> {
     const { source } = this.#link;
     const timeMs = this.#deps.clock.wallMs();
-    this.#replaceState(await readStateViaKafkaApi(this.#link, this.#deps, new Set(names), answer));
+    this.#replaceState(
+      await readGroupStateViaKafkaApi(this.#link, this.#deps, new Set(names), answer),
+    );
     const found = [...(await source.metadata(names)).topics.values()].filter(
       ({ error }) => error === 'NONE',
     );
@@ -126,11 +130,11 @@ const byName = (topics: readonly TopicAtFailoverPoint[]): Map<string, TopicAtFai
   new Map(topics.map((one) => [one.name, one]));
 
 const whyInexact = ({ topics, deniedTopics }: SourceAnswer): string[] => [
-  ...formatFinding(
+  ...formatMessageWithNames(
     "a failover would not be one moment, because the mirror's user has no --mirror, and lacks the right Read on",
-    deniedTopics.filter((name) => MOMENT_TOPICS.includes(name)),
+    deniedTopics.filter((name) => CONSISTENT_FAILOVER_TOPICS.includes(name)),
   ),
-  ...formatFinding(
+  ...formatMessageWithNames(
     'a failover would not be one moment, because the source itself only mirrors',
     topics.filter(({ isMirrored }) => isMirrored).map(({ name }) => name),
   ),

@@ -16,14 +16,14 @@ import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
-import { hasTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
-import { isFrozen } from '@relevo/controller/topics/topic-state';
-import { MASKABLE_TOPICS } from '@relevo/coordination/carried/masks';
-import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
+import { isTopicFrozen } from '@relevo/controller/topics/topic-state';
+import { REDACTABLE_INTERNAL_TOPICS } from '@relevo/coordination/carried/masks';
+import { MIRROR_STATE_CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import {
@@ -33,14 +33,14 @@ import {
 } from '@relevo/rpc/gen/cluster/mirror-source';
 import type * as wire from '@relevo/rpc/gen/cluster/mirror-source';
 import type {
-  Access,
+  MirrorAccessControl,
   BrokerCalls,
   Caller,
-  ImageWaits,
+  ClusterImageWaiter,
   MetadataFreshness,
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
-import { NEEDS_RELEVO_MESSAGE } from './ask-source.ts';
+import { NEEDS_RELEVO_SOURCE_MESSAGE } from './ask-source.ts';
 import { AclFilteredLogs } from './acl-filtered-logs.ts';
 import type { AclFilteredLogsDeps } from './acl-filtered-logs.ts';
 
@@ -49,7 +49,7 @@ const STEP_MS = 2_000;
 export interface FailoverPointServerDeps
   extends Pick<Ports, 'clock' | 'random'>, ConnectLatencyDeps, AclFilteredLogsDeps {
   readonly nodeId: BrokerId;
-  readonly admin: ImageWaits;
+  readonly admin: ClusterImageWaiter;
   readonly freshness: MetadataFreshness;
   readonly brokerCalls: BrokerCalls;
   /** Asks the transaction coordinators to abort the open transactions of these producers. */
@@ -57,7 +57,7 @@ export interface FailoverPointServerDeps
 }
 
 type Allows = (
-  operation: Parameters<Access['allows']>[1],
+  operation: Parameters<MirrorAccessControl['allows']>[1],
   type: 'topic' | 'group' | 'cluster',
   name: string,
 ) => boolean;
@@ -110,7 +110,8 @@ export class FailoverPointServer {
     const { freshness, clock } = this.#deps;
     await freshness.untilCurrent();
     const image = this.#deps.image();
-    if (!hasTimelines(image)) throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO_MESSAGE);
+    if (!supportsTopicTimelines(image))
+      throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO_SOURCE_MESSAGE);
     const topics = topicsNamed(image, question.topics).filter(({ name }) =>
       allows('listOffsets', 'topic', name),
     );
@@ -119,7 +120,7 @@ export class FailoverPointServer {
       return sourceAnswer({ lastClaim, topics: topics.map((one) => described(image, one)) });
 
     const mayMask = question.takesMasked && allows('readMaskedState', 'cluster', '');
-    const maskedTopics = MASKABLE_TOPICS.filter(
+    const maskedTopics = REDACTABLE_INTERNAL_TOPICS.filter(
       (name) => mayMask && !allows('fetch', 'topic', name),
     );
     const mayRead = (name: string): boolean =>
@@ -207,7 +208,7 @@ export class FailoverPointServer {
     if (step.isFinal) {
       const open = partitions
         .openTransactions()
-        .filter(({ held }) => isFrozen(image(), held.topicId));
+        .filter(({ held }) => isTopicFrozen(image(), held.topicId));
       if (open.length > 0) await abortTransactions(open.map(({ producerId }) => producerId));
       await localState.flush();
     }
@@ -261,7 +262,8 @@ const topicsNamed = ({ topicsByName }: ClusterImage, names: readonly string[]): 
 
 const stateTopicsOf = ({ topicsById }: ClusterImage): LiveTopic[] =>
   [...topicsById.values()].filter(
-    ({ internal, name }) => internal && !name.startsWith(AUDIT_TOPIC) && name !== CHUNKS_TOPIC,
+    ({ internal, name }) =>
+      internal && !name.startsWith(AUDIT_TOPIC) && name !== MIRROR_STATE_CHUNKS_TOPIC,
   );
 
 function described(
@@ -276,8 +278,8 @@ function described(
     storageName,
     timeline: timelineOf(topic),
     promotedMs: image.mirroredTopics.get(id)?.cut?.timeMs ?? -1,
-    isMirrored: readOnlyTopic(image, id) !== undefined,
-    isFrozen: isFrozen(image, id),
+    isMirrored: unpromotedMirrorTopic(image, id) !== undefined,
+    isFrozen: isTopicFrozen(image, id),
     leaders: topic.partitions.map(({ leader }) => leader),
     starts: marks.map(({ logStart }) => logStart),
     stables: marks.map(({ lastStable }) => lastStable),

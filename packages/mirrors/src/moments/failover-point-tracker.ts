@@ -12,20 +12,24 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import { hasTimelines } from '@relevo/controller/cluster/features';
-import type { MomentCommit } from '@relevo/controller/mirrors/mirror-changes';
-import { NO_MOMENT } from '@relevo/controller/mirrors/mirror-moments';
-import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
+import type { FailoverPointCommit } from '@relevo/controller/mirrors/mirror-changes';
+import { NO_FAILOVER_POINT } from '@relevo/controller/mirrors/mirror-moments';
+import {
+  awaitsMirrorRewind,
+  isTopicStillMirrored,
+  topicsOfMirror,
+} from '@relevo/controller/parts/mirrors';
 import type {
   MirroredTopic,
   MirrorEntry,
-  MirrorMoment,
-  TopicMoment,
+  MirrorFailoverPoint,
+  TopicFailoverPoint,
 } from '@relevo/controller/parts/mirrors';
 import { abridgedList } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
-import { selectedTopics } from '../source-topics.ts';
+import { topicsSelectedByMirror } from '../source-topics.ts';
 import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
 import type { MirrorClusterProgress } from '../status.ts';
 import { FailoverPointReader } from './failover-point-reader.ts';
@@ -94,7 +98,7 @@ export class FailoverPointTracker {
     if (clock.monotonicMs() <= this.#reachedMs + LATE_AFTER_MS || this.#blocker === '')
       return { problems: [], warnings };
     const late = `there is no recent moment to fail over to: ${this.#blocker}`;
-    const { timeMs } = image().mirrorMoments.get(this.#link.name) ?? NO_MOMENT;
+    const { timeMs } = image().mirrorMoments.get(this.#link.name) ?? NO_FAILOVER_POINT;
     return timeMs >= 0 && this.#copied().some(({ moment }) => moment)
       ? { problems: [late], warnings }
       : { problems: [], warnings: [...warnings, late] };
@@ -115,7 +119,11 @@ export class FailoverPointTracker {
   /** Starts the work that is due. Call it regularly. */
   run(mirror: MirrorEntry): void {
     const { image, clock } = this.#deps;
-    if (!hasTimelines(image()) || mirror.isPaused || this.#entries().some(awaitsRewind)) {
+    if (
+      !supportsTopicTimelines(image()) ||
+      mirror.isPaused ||
+      this.#entries().some(awaitsMirrorRewind)
+    ) {
       this.#reachedMs = clock.monotonicMs();
       return;
     }
@@ -174,14 +182,14 @@ export class FailoverPointTracker {
    */
   async #listNames({ name: mirror, isClosed }: MirrorEntry): Promise<string[]> {
     const metadata = await this.#link.source.metadata();
-    const selected = isClosed ? [] : selectedTopics(this.#link, metadata);
+    const selected = isClosed ? [] : topicsSelectedByMirror(this.#link, metadata);
     const isWanted = ({ name }: MirroredTopic): boolean =>
       this.#link.selectsTopic(name) ||
       metadata.topics.get(name)?.partitions.every(({ leader }) => leader >= 0) === true;
     const image = this.#deps.image();
     const known = new Set(topicsOfMirror(image, mirror).map(({ name }) => name));
     const added = selected.filter(({ name }) => !known.has(name) && !image.topicsByName.has(name));
-    return [...this.#entries().filter(followsSource).filter(isWanted), ...added].map(
+    return [...this.#entries().filter(isTopicStillMirrored).filter(isWanted), ...added].map(
       ({ name }) => name,
     );
   }
@@ -204,7 +212,7 @@ export class FailoverPointTracker {
         const entry = entries.get(topic.name);
         if (entry === undefined) return this.#names?.includes(topic.name) !== false;
         return (
-          followsSource(entry) &&
+          isTopicStillMirrored(entry) &&
           partOf(moment, entry) &&
           !hasReached(entry, topic, moment, progress)
         );
@@ -257,10 +265,10 @@ export class FailoverPointTracker {
 
   #commit(
     { name, changeId }: MirrorEntry,
-    change: Partial<MirrorMoment>,
-    topics: MomentCommit['topics'],
+    change: Partial<MirrorFailoverPoint>,
+    topics: FailoverPointCommit['topics'],
   ): Promise<void> {
-    const before = this.#deps.image().mirrorMoments.get(name) ?? NO_MOMENT;
+    const before = this.#deps.image().mirrorMoments.get(name) ?? NO_FAILOVER_POINT;
     const value = { moment: { ...before, ...change, version: before.version + 1 }, topics };
     return this.#deps.changes.alter({
       name,
@@ -271,7 +279,9 @@ export class FailoverPointTracker {
   }
 
   #copied(): MirroredTopic[] {
-    return this.#entries().filter((one) => followsSource(one) && this.#link.selectsTopic(one.name));
+    return this.#entries().filter(
+      (one) => isTopicStillMirrored(one) && this.#link.selectsTopic(one.name),
+    );
   }
 
   #entries(): MirroredTopic[] {
@@ -298,7 +308,7 @@ function offsetsOf(
   moment: FailoverPoint,
   entry: MirroredTopic,
   isReached: boolean,
-): TopicMoment | undefined {
+): TopicFailoverPoint | undefined {
   const topic = moment.isExact ? partOf(moment, entry) : undefined;
   return topic && { starts: topic.starts, stables: topic.stables, ends: topic.ends, isReached };
 }

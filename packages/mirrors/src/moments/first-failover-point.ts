@@ -8,13 +8,13 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
-import { NO_MOMENT } from '@relevo/controller/mirrors/mirror-moments';
-import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { NO_FAILOVER_POINT } from '@relevo/controller/mirrors/mirror-moments';
+import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic, MirrorEntry } from '@relevo/controller/parts/mirrors';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { MirrorLink } from '../mirror-link.ts';
 import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
-import { replayLocalState } from '../state/own-state.ts';
+import { replayLocalCoordinatorState } from '../state/own-state.ts';
 import type { ReplayLocalStateDeps } from '../state/own-state.ts';
 import type { FailoverPointServer } from './failover-point-server.ts';
 import { MirroredStateWriter } from './stored-state.ts';
@@ -36,16 +36,16 @@ export async function saveFirstFailoverPoint(
   entries: readonly MirroredTopic[],
 ): Promise<void> {
   const image = deps.image();
-  const before = image.mirrorMoments.get(name) ?? NO_MOMENT;
+  const before = image.mirrorMoments.get(name) ?? NO_FAILOVER_POINT;
   const timeMs = Math.max(...entries.map(({ cut }) => cut?.timeMs ?? -1));
   const hasOthers = topicsOfMirror(image, name).some(
-    (one) => followsSource(one) && image.topicsById.has(one.topicId),
+    (one) => isTopicStillMirrored(one) && image.topicsById.has(one.topicId),
   );
   const hasMoment = before.timeMs === timeMs || (before.timeMs >= 0 && hasOthers);
   if (hasMoment || !entries.every((one) => wasHandedOver(image, one))) return;
   const own = await deps.sourceMoments.localFailoverPoint(entries.map((one) => one.name));
   if (!own.topics.every(({ isSettled }) => isSettled)) return;
-  const state = await replayLocalState(deps, link, own, entries);
+  const state = await replayLocalCoordinatorState(deps, link, own, entries);
   const stored = await new MirroredStateWriter(name, deps).write(state).catch((error: unknown) => {
     // If there are too few brokers to store a failover point, start mirroring without one.
     const cause = error instanceof ApiError && error.cause;
@@ -53,7 +53,13 @@ export async function saveFirstFailoverPoint(
   });
   if (!stored) return;
   const value = {
-    moment: { ...NO_MOMENT, ...stored, version: before.version + 1, timeMs, hasAllTopics: true },
+    moment: {
+      ...NO_FAILOVER_POINT,
+      ...stored,
+      version: before.version + 1,
+      timeMs,
+      hasAllTopics: true,
+    },
     topics: own.topics.map(({ id: topicId, starts, stables, ends }) => ({
       topicId,
       moment: { starts, stables, ends, isReached: true },

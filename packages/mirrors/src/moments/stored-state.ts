@@ -8,8 +8,8 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { stateSnapshotId } from '@relevo/controller/mirrors/mirror-moments';
-import type { MirrorMoment } from '@relevo/controller/parts/mirrors';
+import { mirrorGroupSnapshotId } from '@relevo/controller/mirrors/mirror-moments';
+import type { MirrorFailoverPoint } from '@relevo/controller/parts/mirrors';
 import { StateEntriesCodec } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { StateChunkStore } from '../broker-services.ts';
 import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
@@ -28,7 +28,7 @@ export interface StoredStateDeps extends Pick<Ports, 'clock' | 'random'> {
   readonly chunks: StateChunkStore;
 }
 
-type StateRef = Pick<MirrorMoment, 'stateId' | 'stateChunks'>;
+type StateRef = Pick<MirrorFailoverPoint, 'stateId' | 'stateChunks'>;
 
 export class MirroredStateWriter {
   readonly #mirror: string;
@@ -57,7 +57,10 @@ export class MirroredStateWriter {
       this.#snapshotDueMs = Math.min(this.#snapshotDueMs, nowMs + CHANGES_KEPT_MS);
     const isInUse = base?.stateId === image().mirrorMoments.get(mirror)?.stateId;
     if (base === undefined || !isInUse || this.#roomBytes < 0 || nowMs >= this.#snapshotDueMs) {
-      base = { stateId: stateSnapshotId(image(), uuidFromBytes(random.bytes(16))), stateChunks: 0 };
+      base = {
+        stateId: mirrorGroupSnapshotId(image(), uuidFromBytes(random.bytes(16))),
+        stateChunks: 0,
+      };
       bytes = encode(this.#state);
       [this.#roomBytes, this.#snapshotDueMs] = [bytes.length + SPARE_BYTES, Infinity];
     }
@@ -77,7 +80,7 @@ export class MirroredStateWriter {
 
 export async function readMirroredState(
   { chunks }: StoredStateDeps,
-  { mirror, stateId, stateChunks }: MirrorMoment,
+  { mirror, stateId, stateChunks }: MirrorFailoverPoint,
 ): Promise<MirroredState> {
   const parts = await Promise.all(
     Array.from({ length: stateChunks }, (_, number) => chunks.read({ mirror, stateId, number })),

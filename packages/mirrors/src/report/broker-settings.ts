@@ -36,7 +36,7 @@ const MINIMUM = 'group.min.session.timeout.ms';
 
 type Compared = (typeof LIMITS)[number] | (typeof CHOICES)[number] | typeof MINIMUM;
 
-export interface LocalSettings {
+export interface LocalBrokerSettings {
   readonly textOf: (name: Compared | 'allow.everyone.if.no.acl.found' | 'archive.store') => string;
   readonly accepts: (name: Compared, value: string) => boolean;
   /** Whether the setting can change without a restart. */
@@ -66,7 +66,10 @@ export async function readSourceBrokerSettings(
   return settings;
 }
 
-export function settingWarnings(theirs: SourceBrokerSettings, ours: LocalSettings): string[] {
+export function brokerSettingMismatchWarnings(
+  theirs: SourceBrokerSettings,
+  ours: LocalBrokerSettings,
+): string[] {
   const [warnings, changes]: [string[], string[]] = [[], []];
   if (!theirs.has('transaction.max.timeout.ms'))
     warnings.push(

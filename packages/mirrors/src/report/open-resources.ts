@@ -1,19 +1,19 @@
 /** Finds the topics and groups that clients use without an ACL at the source, but could not use here. */
-import { coversName } from '@relevo/base/rights';
+import { aclCoversResourceName } from '@relevo/base/rights';
 import { shellOption } from '@relevo/base/shell-words';
 import { readSourceAcls } from '../acl-sync.ts';
 import type { AclSyncDeps } from '../acl-sync.ts';
-import { chunksOf, formatFinding } from '../copy-support.ts';
+import { chunksOf, formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { undefinedOnApiError } from '../source/source.ts';
-import type { SourceBrokerSettings, LocalSettings } from './broker-settings.ts';
+import type { SourceBrokerSettings, LocalBrokerSettings } from './broker-settings.ts';
 import { suggestedCommand } from './command.ts';
 
 const OPEN = 'allow.everyone.if.no.acl.found';
 const RIGHTS_PER_COMMAND = 100;
 
 export interface OpenResourcesDeps extends Pick<AclSyncDeps, 'image' | 'acls'> {
-  readonly localSettings: LocalSettings;
+  readonly localSettings: LocalBrokerSettings;
 }
 
 export async function openResourceWarnings(
@@ -35,7 +35,9 @@ export async function openResourceWarnings(
   const open = (type: keyof typeof names): string[] =>
     names[type]
       .filter(
-        (name) => name !== '*' && !all.some((rule) => rule.type === type && coversName(rule, name)),
+        (name) =>
+          name !== '*' &&
+          !all.some((rule) => rule.type === type && aclCoversResourceName(rule, name)),
       )
       .map((name) => `${type}:${name}`);
   const [topics, groups] = [open('topic'), open('group')];
@@ -49,7 +51,7 @@ export async function openResourceWarnings(
       ? `the source has ${OPEN}=true, so`
       : `if the source has ${OPEN}=true (it does not tell),`;
   return [
-    ...formatFinding(
+    ...formatMessageWithNames(
       `${why} everybody may use these there, but nobody here; grant them and any transactional ids to their users, or open them to all with the command`,
       [...topics, ...groups],
     ),

@@ -3,7 +3,7 @@ import { ZERO_UUID } from '@relevo/base/ids';
 import {
   METADATA_VERSION,
   TIMELINES_LEVEL,
-  hasTimelines,
+  supportsTopicTimelines,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
@@ -13,7 +13,7 @@ import { supportsApiVersion } from '../source/connection.ts';
 import { TOKEN_MECHANISMS } from '../source/login.ts';
 import type { SourceTopic } from '../source/source.ts';
 
-export async function protocolFindings(
+export async function mirrorProtocolFindings(
   image: ClusterImage,
   { source }: MirrorLink,
   topics: readonly SourceTopic[],
@@ -34,5 +34,5 @@ export async function protocolFindings(
     supportsApiVersion(apiKeys, MetadataApi, 10) &&
     !TOKEN_MECHANISMS.includes(source.mechanism);
   const blocker = `this source's version or login needs ${METADATA_VERSION} ${TIMELINES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
-  return { warnings, blockers: suitsOldNodes || hasTimelines(image) ? [] : [blocker] };
+  return { warnings, blockers: suitsOldNodes || supportsTopicTimelines(image) ? [] : [blocker] };
 }

@@ -6,12 +6,12 @@ import type { Clock } from '@relevo/base/ports';
 import { MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { endOffsetOf } from '@relevo/record/validate';
-import { formatFinding } from '../copy-support.ts';
+import { formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { firstOffsetNeedingSchema } from '../schema-use.ts';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceTopic } from '../source/source.ts';
-import type { LocalSettings } from './broker-settings.ts';
+import type { LocalBrokerSettings } from './broker-settings.ts';
 import { topicSettingsCommand } from './command.ts';
 
 const SAMPLE_OFFSETS = 100;
@@ -23,7 +23,7 @@ const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 interface SamplesDeps {
   readonly clock: Clock;
   readonly codecs: CompressionCodecs;
-  readonly localSettings: LocalSettings;
+  readonly localSettings: LocalBrokerSettings;
 }
 
 interface SampledTopic extends SourceTopic {
@@ -59,11 +59,11 @@ export async function sampledRecordWarnings(
   const size = offsets > 0 ? `about ${sizeText((bytes * all) / offsets)}` : `${all} offsets`;
   const hasStore = localSettings.textOf('archive.store') !== '';
   return [
-    ...formatFinding(
+    ...formatMessageWithNames(
       'the records of these topics seem to name schemas, which consumers here find only with --registry URL',
       typed,
     ),
-    ...formatFinding(
+    ...formatMessageWithNames(
       `these topics are tiered at the source, and need room for ${size} per replica on the disks here, unless you ${hasStore ? '' : 'set archive.store and '}tier them too`,
       tiered.map(({ name }) => name),
     ),

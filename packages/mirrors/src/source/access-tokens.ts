@@ -6,8 +6,8 @@ import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { RENEW_AT_LIFETIME_FRACTION } from './connection.ts';
-import type { SourcePorts } from './connection.ts';
-import { SourceError } from './source.ts';
+import type { MirrorSourceIoPorts } from './connection.ts';
+import { MirrorSourceError } from './source.ts';
 
 /** After a failed request or a refused token, the endpoint is left alone for this long. */
 const RETRY_MS = 5_000;
@@ -16,13 +16,13 @@ const LIFETIME_MS = 60_000;
 
 export class AccessTokens {
   readonly #settings: MirrorSource;
-  readonly #deps: SourcePorts;
+  readonly #deps: MirrorSourceIoPorts;
   #request: Promise<string> | undefined;
   #last = { token: '', endMs: -Infinity };
   /** When to request a new OAuth token, on the monotonic clock. Infinity while a request is running. */
   #renewMs = -Infinity;
 
-  constructor(settings: MirrorSource, deps: SourcePorts) {
+  constructor(settings: MirrorSource, deps: MirrorSourceIoPorts) {
     this.#settings = settings;
     this.#deps = deps;
   }
@@ -49,7 +49,7 @@ export class AccessTokens {
       this.#renewMs = clock.monotonicMs() + RETRY_MS;
       const why = error instanceof SyntaxError ? 'the answer is not JSON' : messageOf(error);
       if (clock.monotonicMs() >= this.#last.endMs)
-        throw new SourceError(`${this.#settings.tokenUrl} gives no token: ${why}`);
+        throw new MirrorSourceError(`${this.#settings.tokenUrl} gives no token: ${why}`);
     }
     return this.#last.token;
   }

@@ -15,10 +15,10 @@ import {
   LoginThrottledError,
   OversizedResponseError,
 } from './connection.ts';
-import type { CallOptions, SourcePorts } from './connection.ts';
-import { logIn } from './login.ts';
+import type { SourceCallOptions, MirrorSourceIoPorts } from './connection.ts';
+import { logInToMirrorSource } from './login.ts';
 import { checkAwsCredentialsHost } from './msk-login.ts';
-import { SourceError, UnsupportedApiError } from './source.ts';
+import { MirrorSourceError, UnsupportedApiError } from './source.ts';
 
 const CONCURRENT_CALLS_MAX = 4;
 /** Connections are replaced at this age, because stale DNS may have led one to the wrong broker unnoticed. */
@@ -41,7 +41,7 @@ interface Queue {
 
 export class SourceConnectionPool {
   readonly #settings: MirrorSource;
-  readonly #deps: SourcePorts;
+  readonly #deps: MirrorSourceIoPorts;
   readonly #tokens: AccessTokens;
   readonly #connections = new Map<SourceConnection, 'idle' | 'busy'>();
   readonly #queues = new Map<string, Queue>();
@@ -49,7 +49,7 @@ export class SourceConnectionPool {
   #clusterId: string | undefined;
   #isClosed = false;
 
-  constructor(settings: MirrorSource, deps: SourcePorts, clusterId: string | undefined) {
+  constructor(settings: MirrorSource, deps: MirrorSourceIoPorts, clusterId: string | undefined) {
     this.#settings = settings;
     this.#deps = deps;
     this.#tokens = new AccessTokens(settings, deps);
@@ -60,7 +60,7 @@ export class SourceConnectionPool {
     address: string,
     api: ApiMessages<Request, Response>,
     request: (version: number) => Request,
-    options: CallOptions,
+    options: SourceCallOptions,
   ): Promise<Response> {
     const key = `${address} ${api.key}`;
     const queue = this.#queues.get(key) ?? { slots: new Semaphore(CONCURRENT_CALLS_MAX) };
@@ -124,7 +124,7 @@ export class SourceConnectionPool {
     idle?: SourceConnection,
     retries = 0,
   ): Promise<Result> {
-    if (this.#isClosed) throw new SourceError(`the source at ${address} is no longer in use`);
+    if (this.#isClosed) throw new MirrorSourceError(`the source at ${address} is no longer in use`);
     const connection = idle ?? new SourceConnection(address, this.#deps);
     this.#connections.set(connection, 'busy');
     try {
@@ -157,7 +157,8 @@ export class SourceConnectionPool {
     }
     checkAwsCredentialsHost(connection, this.#settings, this.#deps);
     await connection.open(tls);
-    if (mechanism !== '') await logIn(connection, this.#settings, this.#tokens, this.#deps);
+    if (mechanism !== '')
+      await logInToMirrorSource(connection, this.#settings, this.#tokens, this.#deps);
     const oldMs = this.#deps.clock.monotonicMs() + CONNECTION_AGE_MS_MAX;
     connection.expiresMs = Math.min(connection.expiresMs, oldMs);
     const options = mechanism ? {} : { advice: 'check whether it needs SASL (security.protocol)' };

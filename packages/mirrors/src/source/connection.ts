@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import type { Ports, Socket, SocketEvents, SocketTls, TimerHandle } from '@relevo/base/ports';
-import type { SourceLogins } from '@relevo/domain/source-logins';
+import type { MirrorSourceLogins } from '@relevo/domain/source-logins';
 import { requestFrame } from '@relevo/kafka-protocol/frames';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
@@ -13,7 +13,7 @@ import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/ge
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { MIRROR_CLIENT_ID } from '@relevo/kafka-protocol/mirror-source-api';
 import { Decoder } from '@relevo/kafka-protocol/wire';
-import { SourceError, UnsupportedApiError } from './source.ts';
+import { MirrorSourceError, UnsupportedApiError } from './source.ts';
 
 const SETUP_TIMEOUT_MS = 5_000;
 const SILENCE_MS = 15_000;
@@ -30,11 +30,11 @@ const OTHER_PROTOCOL = 'answers in another protocol';
 /** A login or a token is replaced when this part of its lifetime has passed. */
 export const RENEW_AT_LIFETIME_FRACTION = 0.8;
 
-export interface SourcePorts extends Pick<
+export interface MirrorSourceIoPorts extends Pick<
   Ports,
   'sockets' | 'timers' | 'clock' | 'random' | 'cryptography'
 > {
-  readonly sourceLogins?: SourceLogins | undefined;
+  readonly sourceLogins?: MirrorSourceLogins | undefined;
   /** The hosts at which a mirror may log in with this broker's own AWS credentials (`mirror.aws.identity.hosts`). */
   readonly awsIdentityHosts?: readonly string[];
 }
@@ -46,12 +46,12 @@ export const supportsApiVersion = (
   version: number,
 ): boolean => all.some((one) => one.apiKey === api.key && one.maxVersion >= version);
 
-export class SourceUnreachableError extends SourceError {}
-export class SourceDisconnectedError extends SourceError {}
-export class LoginThrottledError extends SourceError {}
-export class OversizedResponseError extends SourceError {}
+export class SourceUnreachableError extends MirrorSourceError {}
+export class SourceDisconnectedError extends MirrorSourceError {}
+export class LoginThrottledError extends MirrorSourceError {}
+export class OversizedResponseError extends MirrorSourceError {}
 
-export interface CallOptions {
+export interface SourceCallOptions {
   readonly versionMax?: number | undefined;
   /** How long the broker may hold the request back, as in a long poll. It extends the timeout. */
   readonly waitMs?: number;
@@ -61,9 +61,9 @@ export interface CallOptions {
   readonly advice?: string;
 }
 
-interface Pending extends CallOptions {
+interface Pending extends SourceCallOptions {
   readonly resolve: (body: Uint8Array) => void;
-  readonly reject: (error: SourceError) => void;
+  readonly reject: (error: MirrorSourceError) => void;
   head: Buffer;
   body?: Uint8Array;
   filled: number;
@@ -75,16 +75,16 @@ export class SourceConnection {
   expiresMs: number = Infinity;
   /** The broker reads nothing from this connection before this time (KIP-219). */
   throttledUntilMs: number = -Infinity;
-  readonly #deps: SourcePorts;
+  readonly #deps: MirrorSourceIoPorts;
   #versions: readonly ApiVersion[] = [{ apiKey: ApiVersionsApi.key, minVersion: 0, maxVersion: 0 }];
   #socket: Socket | undefined;
   #timer: TimerHandle | undefined;
   #pending: Pending | undefined;
-  #failure: SourceError | undefined;
+  #failure: MirrorSourceError | undefined;
   #correlationId = 0;
   #activeMs = 0;
 
-  constructor(address: string, deps: SourcePorts) {
+  constructor(address: string, deps: MirrorSourceIoPorts) {
     this.address = address;
     this.#deps = deps;
   }
@@ -122,7 +122,7 @@ export class SourceConnection {
   async call<Request, Response>(
     api: ApiMessages<Request, Response>,
     request: (version: number) => Request,
-    options: CallOptions,
+    options: SourceCallOptions,
   ): Promise<Response> {
     if (this.#failure) throw this.#failure;
     const { clock } = this.#deps;
@@ -157,11 +157,11 @@ export class SourceConnection {
     }
   }
 
-  error(what: string, Kind: typeof SourceError = SourceError): SourceError {
+  error(what: string, Kind: typeof MirrorSourceError = MirrorSourceError): MirrorSourceError {
     return new Kind(`the source at ${this.address} ${what}`);
   }
 
-  close(what = 'is no longer in use', Kind: typeof SourceError = SourceError): void {
+  close(what = 'is no longer in use', Kind: typeof MirrorSourceError = MirrorSourceError): void {
     const advice = this.#pending?.advice;
     this.#failure ??= this.error(advice === undefined ? what : `${what}; ${advice}`, Kind);
     this.#finish()?.reject(this.#failure);

@@ -15,7 +15,7 @@ import type { PartitionData } from '@relevo/kafka-protocol/gen/fetch-response';
 import { listOffsetsRequest } from '@relevo/kafka-protocol/gen/list-offsets-request';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MetadataResponseTopic } from '@relevo/kafka-protocol/gen/metadata-response';
-import { LOG_OVERHEAD, MAGIC_AT, sizeInBytesAt } from '@relevo/record/batch-header';
+import { LOG_OVERHEAD, MAGIC_AT, batchSizeAt } from '@relevo/record/batch-header';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { SourceConnectionPool } from './connection-pool.ts';
 import {
@@ -23,10 +23,10 @@ import {
   OversizedResponseError,
   SourceUnreachableError,
 } from './connection.ts';
-import type { SourcePorts } from './connection.ts';
+import type { MirrorSourceIoPorts } from './connection.ts';
 import { TOKEN_MECHANISMS } from './login.ts';
 import { MSK_IAM } from './msk-login.ts';
-import { SourceError } from './source.ts';
+import { MirrorSourceError } from './source.ts';
 import type * as Api from './source.ts';
 
 const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, ...TOKEN_MECHANISMS];
@@ -39,7 +39,7 @@ type Work<Result> = (address: string) => Promise<Result>;
  * Throws INVALID_REQUEST if the source's addresses, TLS settings or credentials are malformed or
  * incomplete.
  */
-export function checkSource(settings: MirrorSource): void {
+export function checkMirrorSourceSettings(settings: MirrorSource): void {
   const { bootstrap, mechanism, username, password, tls, tokenUrl, extensions } = settings;
   const need = (isMet: boolean, what: string): void => {
     if (!isMet) throw new ApiError('INVALID_REQUEST', `the source of a mirror needs ${what}`);
@@ -69,7 +69,7 @@ export function checkSource(settings: MirrorSource): void {
   need(username !== '' && password !== '', `a user name and a password for ${mechanism}`);
 }
 
-export class KafkaSource implements Api.SourceCluster {
+export class KafkaMirrorSource implements Api.SourceCluster {
   readonly mechanism: string;
   readonly #bootstrap: readonly string[];
   readonly #pool: SourceConnectionPool;
@@ -86,7 +86,7 @@ export class KafkaSource implements Api.SourceCluster {
   readonly #notLeaderCounts = new Map<string, { readonly epoch: number; readonly count: number }>();
 
   /** With `clusterId`, brokers of other clusters are refused. Default: the cluster of the first connection. */
-  constructor(settings: MirrorSource, deps: SourcePorts, clusterId?: string) {
+  constructor(settings: MirrorSource, deps: MirrorSourceIoPorts, clusterId?: string) {
     this.mechanism = settings.mechanism;
     this.#bootstrap = settings.bootstrap;
     this.#pool = new SourceConnectionPool(settings, deps, clusterId);
@@ -98,7 +98,9 @@ export class KafkaSource implements Api.SourceCluster {
     const answer = await this.call('any', MetadataApi, () => request);
     if (answer.errorCode !== 0 || answer.brokers.length === 0) {
       this.#isStale = true;
-      throw new SourceError(markTransient(`the source at ${this.#preferred} knows no brokers`));
+      throw new MirrorSourceError(
+        markTransient(`the source at ${this.#preferred} knows no brokers`),
+      );
     }
     this.#brokers.clear();
     for (const { nodeId, host, port } of answer.brokers)
@@ -136,7 +138,7 @@ export class KafkaSource implements Api.SourceCluster {
       if (answer?.errorCode === 0 && answer.offset >= 0) return answer.offset;
       if (answer?.errorCode === 0 && typeof which === 'number') return Infinity;
       const number = answer?.errorCode || ERRORS.LEADER_NOT_AVAILABLE.number;
-      throw new SourceError(this.#refusal(one, number).message);
+      throw new MirrorSourceError(this.#refusal(one, number).message);
     });
   }
 
@@ -201,19 +203,19 @@ export class KafkaSource implements Api.SourceCluster {
     const address = this.#brokers.get(node);
     try {
       if (address === undefined)
-        throw new SourceError(markTransient(`the source's broker ${node} is down`));
+        throw new MirrorSourceError(markTransient(`the source's broker ${node} is down`));
       return await work(address);
     } catch (error) {
       this.#isStale = true;
       this.#brokers.delete(node);
       if (error instanceof SourceDisconnectedError)
-        throw new SourceError(markTransient(error.message), { cause: error });
+        throw new MirrorSourceError(markTransient(error.message), { cause: error });
       if (!(error instanceof SourceUnreachableError)) throw error;
       const advice = `the source advertises this address for its broker ${node} (advertised.listeners)`;
       const message = `${error.message}; ${advice}`;
       // The error is transient if the source has other brokers, since they will take over as
       // leaders.
-      throw new SourceError(this.#brokers.size > 0 ? markTransient(message) : message, {
+      throw new MirrorSourceError(this.#brokers.size > 0 ? markTransient(message) : message, {
         cause: error,
       });
     }
@@ -265,7 +267,7 @@ export class KafkaSource implements Api.SourceCluster {
     let end = 0;
     // Find the end of the last whole batch. All record formats have their length at the same place.
     while (end + LOG_OVERHEAD <= bytes.length) {
-      const size = sizeInBytesAt(bytes, end);
+      const size = batchSizeAt(bytes, end);
       if (size <= MAGIC_AT && end === 0)
         return this.#refusal(position, ERRORS.CORRUPT_MESSAGE.number);
       if (size <= MAGIC_AT || end + size > bytes.length) break;

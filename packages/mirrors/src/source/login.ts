@@ -2,9 +2,9 @@
 import { Buffer } from 'node:buffer';
 import {
   ITERATIONS_MAX,
-  ITERATIONS_MIN,
+  SCRAM_ITERATIONS_MIN,
   SCRAM_MECHANISMS,
-  hashOf,
+  scramHashNameOf,
   scramKeys,
   xor,
 } from '@relevo/base/scram';
@@ -12,7 +12,7 @@ import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka-protocol/ge
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { AccessTokens } from './access-tokens.ts';
 import { RENEW_AT_LIFETIME_FRACTION, LoginThrottledError } from './connection.ts';
-import type { SourceConnection, SourcePorts } from './connection.ts';
+import type { SourceConnection, MirrorSourceIoPorts } from './connection.ts';
 import { MSK_IAM, mskIamLoginMessage } from './msk-login.ts';
 
 /** The mechanisms that send a short-lived token in place of a password. */
@@ -25,11 +25,11 @@ const ADVICE: Readonly<Record<string, string>> = {
 
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
 
-export async function logIn(
+export async function logInToMirrorSource(
   connection: SourceConnection,
   settings: MirrorSource,
   tokens: AccessTokens,
-  deps: SourcePorts,
+  deps: MirrorSourceIoPorts,
 ): Promise<void> {
   const { mechanism, username, password, extensions } = settings;
   const { clock, cryptography, random } = deps;
@@ -77,8 +77,8 @@ export async function logIn(
   const first = `n=${username.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${ours}`;
   const challenge = await exchange(`n,,${first}`);
   const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(challenge) ?? [];
-  const [hash, iterations] = [hashOf(scram), Number(count)];
-  if (!nonce.startsWith(ours) || iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX)
+  const [hash, iterations] = [scramHashNameOf(scram), Number(count)];
+  if (!nonce.startsWith(ours) || iterations < SCRAM_ITERATIONS_MIN || iterations > ITERATIONS_MAX)
     throw connection.error('has sent an invalid SCRAM challenge');
   const salted = await cryptography.pbkdf2(hash, password, Buffer.from(salt, 'base64'), iterations);
   const keys = scramKeys(cryptography, scram, salted);

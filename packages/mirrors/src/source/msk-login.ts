@@ -7,7 +7,7 @@ import { messageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { hostClock } from '@relevo/base/ports';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import type { SourceConnection, SourcePorts } from './connection.ts';
+import type { SourceConnection, MirrorSourceIoPorts } from './connection.ts';
 
 export const MSK_IAM = 'AWS_MSK_IAM';
 const REGION_IN_HOST = /\.([a-z]+(?:-[a-z]+)+-\d+)\.(?:amazonaws\.com(?:\.cn)?|api\.aws)$/;
@@ -22,7 +22,7 @@ const hostOf = ({ address }: SourceConnection): string =>
 export function checkAwsCredentialsHost(
   connection: SourceConnection,
   { mechanism, username, tls }: MirrorSource,
-  { awsIdentityHosts = [] }: SourcePorts,
+  { awsIdentityHosts = [] }: MirrorSourceIoPorts,
 ): void {
   if (mechanism !== MSK_IAM || username !== '') return;
   const host = hostOf(connection);
@@ -44,7 +44,7 @@ export function checkAwsCredentialsHost(
 export async function mskIamLoginMessage(
   connection: SourceConnection,
   { username, password, awsSessionToken: sessionToken, awsRegion }: MirrorSource,
-  { sourceLogins, clock }: SourcePorts,
+  { sourceLogins, clock }: MirrorSourceIoPorts,
 ): Promise<string> {
   const host = hostOf(connection);
   const region = awsRegion || REGION_IN_HOST.exec(host)?.[1];

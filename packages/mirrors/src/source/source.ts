@@ -1,7 +1,7 @@
 /**
  * The cluster that a mirror reads, over Kafka's protocol. The client connects on first use, and
  * again after a failure. Retries are left to the caller. Every call has a deadline, and fails with
- * a `SourceError`.
+ * a `MirrorSourceError`.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -11,14 +11,14 @@ import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
  * A failure to read a mirror's source. The message names the address and says what to do. It never
  * contains credentials.
  */
-export class SourceError extends ApiError {
+export class MirrorSourceError extends ApiError {
   constructor(message: string, options?: ErrorOptions) {
     super('MIRROR_SOURCE_FAILED', message, options);
   }
 }
 
 /** The source has no version of an API that a mirror can use. */
-export class UnsupportedApiError extends SourceError {}
+export class UnsupportedApiError extends MirrorSourceError {}
 
 /** Turns an ApiError into undefined. Use it for optional requests to the source cluster. */
 export const undefinedOnApiError = <Answer>(call: Promise<Answer>): Promise<Answer | undefined> =>

@@ -5,10 +5,14 @@ import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { unpackEntry } from '@relevo/coordination/carried/entries';
-import type { ImportedTopic, StateImport, Entry } from '@relevo/coordination/carried/entries';
-import { packRow } from '@relevo/coordination/mqtt/table';
-import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import { unpackMirroredStateEntry } from '@relevo/coordination/carried/entries';
+import type {
+  ImportedTopic,
+  MirroredStateImport,
+  MirroredStateEntry,
+} from '@relevo/coordination/carried/entries';
+import { packMqttStateRow } from '@relevo/coordination/mqtt/table';
+import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
 import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { BrokerCalls, MetadataFreshness } from '../broker-services.ts';
@@ -31,17 +35,20 @@ export interface LocalCoordinators {
   readonly adopt: (
     topic: string,
     partition: number,
-    adoption: StateImport,
+    adoption: MirroredStateImport,
     check: () => void,
   ) => Promise<void>;
   /** Lists a share coordinator's stores of delayed jobs, each with its id, group and topic. */
-  readonly stores: (partition: number) => Promise<ShareCalls['stores'][1]>;
+  readonly stores: (partition: number) => Promise<ShareCoordinatorCalls['stores'][1]>;
   /** The ids of the topics in which a queue has state. */
   readonly topicsOfQueue: (group: string) => Promise<readonly string[]>;
   /** Whether a share group with these settings would stall here, as it may not write to its dead-letter topic. */
-  readonly wouldWait: (settings: Entry<'settings'>) => boolean;
+  readonly wouldWait: (settings: MirroredStateEntry<'settings'>) => boolean;
   /** Replaces the settings of a queue. */
-  readonly configure: (settings: Entry<'settings'>, check: () => void) => Promise<void>;
+  readonly configure: (
+    settings: MirroredStateEntry<'settings'>,
+    check: () => void,
+  ) => Promise<void>;
   /** Retries `call` for a few seconds after transient errors, such as a change of coordinator. */
   readonly retry: <Result>(call: () => Promise<Result>) => Promise<Result>;
 }
@@ -57,7 +64,7 @@ export interface StateEntriesDeps extends Pick<Ports, 'random' | 'clock'> {
  * Distributes mirrored entries among the coordinators of the internal topic `topic`, as
  * `partitionOf` says. Every coordinator is called, even if there are no entries for it.
  */
-export async function sendEntriesToCoordinators<One extends Entry>(
+export async function sendEntriesToCoordinators<One extends MirroredStateEntry>(
   { image, random, brokerCalls, localState }: StateEntriesDeps,
   scope: StateScope,
   topic: string,
@@ -76,7 +83,7 @@ export async function sendEntriesToCoordinators<One extends Entry>(
     for (let index = 0; ; index++) {
       const packed: Uint8Array[] = [];
       for (let size = 0, entry; size < CHUNK_BYTES && (entry = rest.pop());) {
-        const bytes = packRow(entry);
+        const bytes = packMqttStateRow(entry);
         packed.push(bytes);
         size += bytes.length;
       }
@@ -89,16 +96,16 @@ export async function sendEntriesToCoordinators<One extends Entry>(
   return (await Promise.all(shards.map((_, at) => localState.retry(() => send(at))))).flat();
 }
 
-export function importStateRoute(deps: StateEntriesDeps): Route {
+export function importMirroredStateRoute(deps: StateEntriesDeps): Route {
   /** The unfinished imports of mirrored state, by target coordinator, with the chunks received so far. */
-  const transfers = new Map<string, { id: string; chunks: Entry[][] }>();
+  const transfers = new Map<string, { id: string; chunks: MirroredStateEntry[][] }>();
   return route(methods.adoptState, async (chunk) => {
     const { id, index, isLast, scope } = chunk;
     const key = `${chunk.topic} ${chunk.partition} ${scope?.phase} ${scope?.mirror}`;
     const transfer = index === 0 ? { id, chunks: [] } : transfers.get(key);
     if (transfer?.id !== id || transfer.chunks.length !== index)
       throw new ApiError('NOT_COORDINATOR', 'another transfer of the state has begun');
-    transfer.chunks.push(chunk.entries.map(unpackEntry));
+    transfer.chunks.push(chunk.entries.map(unpackMirroredStateEntry));
     if (isLast) transfers.delete(key);
     else transfers.set(key, transfer);
     return { findings: isLast ? await adoptHere(deps, chunk, transfer.chunks.flat()) : [] };
@@ -106,7 +113,7 @@ export function importStateRoute(deps: StateEntriesDeps): Route {
 }
 
 /** Throws if the mirror or its topics have changed state since this import began, which makes it outdated. */
-export function checkImportIsCurrent(
+export function checkStateImportIsCurrent(
   image: ClusterImage,
   { mirror, changeId, phase, topics }: StateScope,
 ): void {
@@ -120,14 +127,14 @@ export function checkImportIsCurrent(
 async function adoptHere(
   { image, freshness, clock, localState }: StateEntriesDeps,
   { topic, partition, scope }: StateChunk,
-  entries: readonly Entry[],
+  entries: readonly MirroredStateEntry[],
 ): Promise<StateFinding[]> {
   const phase = PHASES.find((one) => one === scope?.phase);
   if (!scope || !phase)
     throw new ApiError('INVALID_REQUEST', `no state is adopted in phase "${scope?.phase}"`);
   await freshness.untilCurrent();
   const findings = new Map<string, StateFinding>();
-  const adoption: StateImport = {
+  const adoption: MirroredStateImport = {
     ...topicsOf(image(), scope),
     phase,
     entries,
@@ -144,11 +151,16 @@ async function adoptHere(
       if (findings.size < FINDINGS_MAX) findings.set(`${text} ${subject}`, { text, subject });
     },
   };
-  await localState.adopt(topic, partition, adoption, () => checkImportIsCurrent(image(), scope));
+  await localState.adopt(topic, partition, adoption, () =>
+    checkStateImportIsCurrent(image(), scope),
+  );
   return [...findings.values()];
 }
 
-function topicsOf(image: ClusterImage, scope: StateScope): Pick<StateImport, 'topics' | 'copies'> {
+function topicsOf(
+  image: ClusterImage,
+  scope: StateScope,
+): Pick<MirroredStateImport, 'topics' | 'copies'> {
   const [topics, copies] = [new Map<string, ImportedTopic>(), new Map<string, ImportedTopic>()];
   const bounds = new Map(scope.topics.map((one) => [one.topicId, one]));
   for (const { topicId, sourceTopicId, name, phase, cut } of topicsOfMirror(image, scope.mirror)) {

@@ -1,8 +1,12 @@
 /** Warnings about the source's share group, MQTT and HTTP state that a mirror cannot copy. */
-import { KEYS_TOPIC, RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import {
+  IDEMPOTENCY_KEYS_TOPIC,
+  RETAINED_TOPIC,
+  MQTT_SESSIONS_TOPIC,
+} from '@relevo/coordination/carried/entries';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import { formatFinding } from '../copy-support.ts';
+import { formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { sendRelevoRequest } from '../moments/ask-source.ts';
 import type { ListedGroup } from '../source-groups.ts';
@@ -12,22 +16,22 @@ import {
   sessionLossWarnings,
 } from './inexact-state.ts';
 
-const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
+const OF_MQTT = [MQTT_SESSIONS_TOPIC, RETAINED_TOPIC];
 /** HTTP idempotency keys are stored hashed with the topic id. Topic ids differ here, so copies would not match. */
 const KEYS_STAY =
   'record ids and HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here, and the jobId of a job is free again';
 
 /** Warns of state that is not mirrored: HTTP idempotency keys, and MQTT state that the mirror may not read. */
 export const unmirroredStateWarnings = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [
-  ...formatFinding(
+  ...formatMessageWithNames(
     "MQTT sessions and retained messages carry over only if the mirror's user has the right Read on",
     deniedTopics.filter((name) => OF_MQTT.includes(name)),
   ),
-  ...formatFinding(
+  ...formatMessageWithNames(
     "schedules carry over only if the mirror's user has --mirror, or the right Read on",
     deniedTopics.filter((name) => name === SCHEDULES_TOPIC),
   ),
-  ...([...deniedTopics, ...stateTopics.map(({ name }) => name)].includes(KEYS_TOPIC)
+  ...([...deniedTopics, ...stateTopics.map(({ name }) => name)].includes(IDEMPOTENCY_KEYS_TOPIC)
     ? [KEYS_STAY]
     : []),
 ];
@@ -42,7 +46,7 @@ export async function findStateLossWarnings(
   const denied = answer?.deniedTopics ?? [];
   const isExact =
     answer?.topics.every(({ isMirrored }) => !isMirrored) === true &&
-    denied.every((name) => [KEYS_TOPIC, SCHEDULES_TOPIC, ...OF_MQTT].includes(name));
+    denied.every((name) => [IDEMPOTENCY_KEYS_TOPIC, SCHEDULES_TOPIC, ...OF_MQTT].includes(name));
   if (isExact) return unmirroredStateWarnings(answer);
   const failures: string[] = [];
   const { gaps } = await readShareGroupOffsets(
@@ -53,12 +57,12 @@ export async function findStateLossWarnings(
     answer !== undefined,
   );
   gaps.push(...failures, ...(await sessionLossWarnings(link)), ...scheduleLossWarnings(answer));
-  const wouldHelp = gaps.length > 0 || denied.includes(SESSIONS_TOPIC) ? denied : [];
+  const wouldHelp = gaps.length > 0 || denied.includes(MQTT_SESSIONS_TOPIC) ? denied : [];
   return [
     ...gaps,
-    ...formatFinding(
+    ...formatMessageWithNames(
       "queues and MQTT sessions carry over whole only if the mirror's user has the right Read on",
-      wouldHelp.filter((name) => name !== KEYS_TOPIC && name !== SCHEDULES_TOPIC),
+      wouldHelp.filter((name) => name !== IDEMPOTENCY_KEYS_TOPIC && name !== SCHEDULES_TOPIC),
     ),
   ];
 }

@@ -1,18 +1,27 @@
 /** Reads the offsets of the source's consumer groups and share groups, using only standard Kafka requests. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
-import type { Entry } from '@relevo/coordination/carried/entries';
-import { offsetKey } from '@relevo/coordination/carried/mirrored-state-builder';
-import { packRow } from '@relevo/coordination/mqtt/table';
+import { MQTT_SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
+import { groupOffsetKey } from '@relevo/coordination/carried/mirrored-state-builder';
+import { packMqttStateRow } from '@relevo/coordination/mqtt/table';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { DescribeShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import { abridgedList, formatFinding, groupBy, tryEach } from '../copy-support.ts';
+import {
+  abridgedList,
+  formatMessageWithNames,
+  groupBy,
+  runAllCollectingApiErrors,
+} from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
-import { fetchOffsets, listGroups, sourceRefusalMessage } from '../source-groups.ts';
+import {
+  fetchSourceGroupOffsets,
+  listSourceGroups,
+  sourceRefusalMessage,
+} from '../source-groups.ts';
 import type { ListedGroup, SourceGroup } from '../source-groups.ts';
-import { SourceError, UnsupportedApiError } from '../source/source.ts';
+import { MirrorSourceError, UnsupportedApiError } from '../source/source.ts';
 
 /** Errors in reading a share group that no retry can fix. They cause a warning instead of blocking the mirror. */
 const LASTING = ['GROUP_AUTHORIZATION_FAILED', 'GROUP_ID_NOT_FOUND', 'UNSUPPORTED_VERSION'];
@@ -25,15 +34,15 @@ interface InexactStateDeps {
  * Reads the source's group offsets with standard Kafka requests, and rejects if some may be
  * missing. Share group settings are taken from `answer`, which only a Relevo source provides.
  */
-export async function readStateViaKafkaApi(
+export async function readGroupStateViaKafkaApi(
   link: MirrorLink,
   deps: InexactStateDeps,
   topics: ReadonlySet<string>,
   answer?: SourceAnswer,
 ): Promise<ReadonlyMap<string, Uint8Array>> {
   const failures: string[] = [];
-  const listed = await listGroups(link, failures, deps.groupOffsets.knownGroups(link));
-  const groups = await fetchOffsets(link, listed, failures, topics);
+  const listed = await listSourceGroups(link, failures, deps.groupOffsets.knownGroups(link));
+  const groups = await fetchSourceGroupOffsets(link, listed, failures, topics);
   const { queues, gaps } = await readShareGroupOffsets(
     link,
     listed,
@@ -41,26 +50,27 @@ export async function readStateViaKafkaApi(
     topics,
     answer !== undefined,
   );
-  if (failures.length > 0) throw new SourceError(abridgedList(failures).join('; '));
+  if (failures.length > 0) throw new MirrorSourceError(abridgedList(failures).join('; '));
   const described = (await link.source.metadata([...topics])).topics;
   gaps.push(...(await sessionLossWarnings(link)), ...scheduleLossWarnings(answer));
-  const state = new Map<string, Entry>(
+  const state = new Map<string, MirroredStateEntry>(
     gaps.map((text, at) => [`gap ${at}`, { type: 'gap', text }]),
   );
-  if (answer) for (const [key, entry] of settingsEntries(link, answer)) state.set(key, entry);
+  if (answer)
+    for (const [key, entry] of shareGroupSettingsEntries(link, answer)) state.set(key, entry);
   for (const entry of [
-    ...offsetEntries(groups, (name) => sourceTopicKey(name, described.get(name)?.id)),
+    ...groupOffsetStateEntries(groups, (name) => sourceTopicKey(name, described.get(name)?.id)),
     ...queues,
   ])
-    state.set(offsetKey(entry.topicId, entry.partition, entry.group), entry);
-  return new Map([...state].map(([key, entry]) => [key, packRow(entry)]));
+    state.set(groupOffsetKey(entry.topicId, entry.partition, entry.group), entry);
+  return new Map([...state].map(([key, entry]) => [key, packMqttStateRow(entry)]));
 }
 
-export function settingsEntries(
+export function shareGroupSettingsEntries(
   link: MirrorLink,
   { groupSettings }: SourceAnswer,
-): Map<string, Entry> {
-  const entries = new Map<string, Entry>();
+): Map<string, MirroredStateEntry> {
+  const entries = new Map<string, MirroredStateEntry>();
   for (const { group, settings, deadLetterOwner: owner } of groupSettings)
     if (link.selectsGroup(group))
       entries.set(`settings ${group}`, { type: 'settings', group, settings: [...settings], owner });
@@ -71,10 +81,10 @@ export function settingsEntries(
 export const sourceTopicKey = (name: string, id: string = ZERO_UUID): string =>
   id === ZERO_UUID ? name : id;
 
-export const offsetEntries = (
+export const groupOffsetStateEntries = (
   groups: readonly SourceGroup[],
   idOf: (topic: string) => string,
-): Entry<'offset'>[] =>
+): MirroredStateEntry<'offset'>[] =>
   groups.flatMap(({ group, offsets }) =>
     offsets.map(({ topic, ...rest }) => ({ type: 'offset', group, topicId: idOf(topic), ...rest })),
   );
@@ -86,11 +96,11 @@ export async function readShareGroupOffsets(
   failures: string[],
   topics: ReadonlySet<string>,
   hasSettings = false,
-): Promise<{ queues: Entry<'queue'>[]; gaps: string[] }> {
-  const queues: Entry<'queue'>[] = [];
+): Promise<{ queues: MirroredStateEntry<'queue'>[]; gaps: string[] }> {
+  const queues: MirroredStateEntry<'queue'>[] = [];
   const shares = listed.filter(({ isShare }) => isShare);
   const unread = new Set(shares.map(({ group }) => group));
-  await tryEach(
+  await runAllCollectingApiErrors(
     groupBy(shares, ({ node }) => node),
     failures,
     async ([node, led]) => {
@@ -115,14 +125,14 @@ export async function readShareGroupOffsets(
     },
   );
   const gaps = [
-    ...formatFinding(
+    ...formatMessageWithNames(
       'these share groups (queues) keep only their start offsets, so later jobs run again' +
         (hasSettings
           ? ''
           : ', and their settings are not copied (share.isolation.level=read_committed skips aborted jobs)'),
       queues.map(({ group }) => group),
     ),
-    ...formatFinding(
+    ...formatMessageWithNames(
       "the state of these share groups (queues) is not copied, because the source does not describe them to the mirror's user",
       [...unread],
     ),
@@ -137,7 +147,7 @@ export const scheduleLossWarnings = (answer: SourceAnswer | undefined): string[]
     : [];
 
 export async function sessionLossWarnings({ source }: MirrorLink): Promise<string[]> {
-  const sessions = (await source.metadata([SESSIONS_TOPIC])).topics.get(SESSIONS_TOPIC);
+  const sessions = (await source.metadata([MQTT_SESSIONS_TOPIC])).topics.get(MQTT_SESSIONS_TOPIC);
   return sessions?.error === 'NONE'
     ? ['MQTT sessions and retained messages do not carry over']
     : [];

@@ -3,7 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type {
-  LogReader,
+  CoordinatorLogReplayer,
   MirroredStateBuilder,
 } from '@relevo/coordination/carried/mirrored-state-builder';
 import { nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
@@ -13,10 +13,10 @@ import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { groupBy } from '../copy-support.ts';
-import { SourceError } from '../source/source.ts';
+import { MirrorSourceError } from '../source/source.ts';
 import type { SourceCluster, SourceFetchResult } from '../source/source.ts';
 
-export const ITEMS_PER_TURN = 1_000;
+export const ITEMS_PER_EVENT_LOOP_TURN = 1_000;
 const LIMITS = { maxWaitMs: 100, maxBytes: 8 * 2 ** 20, partitionMaxBytes: 2 ** 20 };
 const DECOMPRESSED_MAX = 64 * 2 ** 20;
 /** A replay that lags by more than this may miss tombstones. Internal topics keep them at least twice as long. */
@@ -37,7 +37,7 @@ interface Tail {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
-  readonly reader: LogReader;
+  readonly reader: CoordinatorLogReplayer;
   offset: number;
   lastEpoch: number;
   end: number;
@@ -118,7 +118,7 @@ export class InternalTopicReplayer {
       const reads = await this.#source.fetch(leader, positions, LIMITS);
       for (const [at, tail] of behind.entries()) await this.#take(tail, reads[at]);
       if (behind.every(({ offset }, at) => offset === positions[at]?.offset))
-        throw new SourceError(
+        throw new MirrorSourceError(
           `broker ${leader} of the source sends none of its coordinators' records; check the quota of the mirror's user`,
         );
     }
@@ -127,7 +127,7 @@ export class InternalTopicReplayer {
   async #take(tail: Tail, read: SourceFetchResult | undefined): Promise<void> {
     if (read === undefined || read.kind === 'throttled') return;
     if (read.kind === 'refused' && read.code !== 'OFFSET_OUT_OF_RANGE')
-      throw new SourceError(read.message);
+      throw new MirrorSourceError(read.message);
     if (read.kind !== 'records') throw this.#broken(tail, 'has lost records');
     const { batches, highWatermark } = read;
     for (const { at, sizeInBytes } of batchesOf(batches)) {
@@ -167,14 +167,14 @@ export class InternalTopicReplayer {
       if (offset < tail.offset || offset >= tail.end || key === null) continue;
       tail.reader.replay({ key, value }, { offset, timestampMs, producerId, producerEpoch });
       count += 1;
-      if (++this.#records % ITEMS_PER_TURN === 0) await nextTurn(this.#deps.timers);
+      if (++this.#records % ITEMS_PER_EVENT_LOOP_TURN === 0) await nextTurn(this.#deps.timers);
     }
     return count;
   }
 
-  #broken({ topic, partition }: Tail, why: string): SourceError {
+  #broken({ topic, partition }: Tail, why: string): MirrorSourceError {
     this.#isBroken = true;
-    return new SourceError(
+    return new MirrorSourceError(
       `${partitionName(topic, partition)} of the source ${why}, so its state is read again`,
     );
   }

@@ -1,6 +1,6 @@
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { sendRelevoRequest } from '../moments/ask-source.ts';
-import { SourceError } from '../source/source.ts';
+import { MirrorSourceError } from '../source/source.ts';
 import type { SourceCluster, SourceFetchResult } from '../source/source.ts';
 import type { InternalTopicSource } from './internal-topic-replayer.ts';
 
@@ -18,7 +18,7 @@ export const internalTopicReader = (
     if (positions.length === 0) return source.fetch(leader, all, limits);
     const answer = await sendRelevoRequest(source, { positions }, leader);
     if (answer?.maskId !== maskId)
-      throw new SourceError('the ACLs of the source have just changed: try again shortly');
+      throw new MirrorSourceError('the ACLs of the source have just changed: try again shortly');
     return all.map((position): SourceFetchResult => {
       const read = answer.reads[positions.indexOf(position)];
       if (read === undefined) return { kind: 'throttled' };

@@ -3,8 +3,8 @@
  * deleted if it had changed within the source's offset retention time. Only deletions are mirrored:
  * a group whose offsets have expired may just be stopped until it migrates to this cluster.
  */
-import type { Entry } from '@relevo/coordination/carried/entries';
-import { offsetKey } from '@relevo/coordination/carried/mirrored-state-builder';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
+import { groupOffsetKey } from '@relevo/coordination/carried/mirrored-state-builder';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { SourceCluster } from '../source/source.ts';
@@ -16,7 +16,7 @@ const RETENTION = 'offsets.retention.minutes';
 const BROKER_RESOURCE = 4;
 
 interface Sighting {
-  readonly entry: Entry<'offset'>;
+  readonly entry: MirroredStateEntry<'offset'>;
   readonly seenMs: number;
   /** A lower bound for the wall time at which this group offset last changed; -Infinity if unknown. */
   movedMs: number;
@@ -43,12 +43,12 @@ export class OffsetDeletionDetector {
   /** Compares all current group offsets of the source (`found`) with earlier ones, and returns the deleted. */
   async deletedSince(
     source: SourceCluster,
-    found: readonly Entry<'offset'>[],
+    found: readonly MirroredStateEntry<'offset'>[],
     { fromMs, toMs, covers }: Read,
-  ): Promise<Entry<'offset'>[]> {
+  ): Promise<MirroredStateEntry<'offset'>[]> {
     const missing = new Map(this.#seen);
     for (const entry of found) {
-      const key = offsetKey(entry.topicId, entry.partition, entry.group);
+      const key = groupOffsetKey(entry.topicId, entry.partition, entry.group);
       const last = missing.get(key);
       const movedMs =
         (last?.entry.offset === entry.offset ? last.movedMs : last?.seenMs) ?? -Infinity;

@@ -4,12 +4,12 @@ import { brokerId, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { MirroredStateBuilder } from '@relevo/coordination/carried/mirrored-state-builder';
-import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
+import { packMqttStateRow, unpackMqttStateRow } from '@relevo/coordination/mqtt/table';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { LeaderCalls, LogOffsets } from '../broker-services.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import type { SourceFetchResult } from '../source/source.ts';
-import { settingsEntries } from './inexact-state.ts';
+import { shareGroupSettingsEntries } from './inexact-state.ts';
 import type { MirroredState } from './source-state.ts';
 import { InternalTopicReplayer } from './internal-topic-replayer.ts';
 import type { InternalTopicSource, InternalTopicReplayerDeps } from './internal-topic-replayer.ts';
@@ -27,7 +27,7 @@ export interface ReplayLocalStateDeps extends InternalTopicReplayerDeps {
  * Rebuilds this cluster's group and MQTT session state by replaying its internal topics up to the
  * offsets in `moment`. In the result, local topic ids are replaced by those of the source cluster.
  */
-export async function replayLocalState(
+export async function replayLocalCoordinatorState(
   deps: ReplayLocalStateDeps,
   link: MirrorLink,
   moment: SourceAnswer,
@@ -39,12 +39,15 @@ export async function replayLocalState(
   fold.finishCommits();
   const ids = new Map<string, string>(topics.map((one) => [one.topicId, one.sourceTopicId]));
   const state = new Map<string, Uint8Array>();
-  for (const [key, packed] of fold.changes(moment.topics, settingsEntries(link, moment))) {
+  for (const [key, packed] of fold.changes(
+    moment.topics,
+    shareGroupSettingsEntries(link, moment),
+  )) {
     if (packed === null) continue;
-    const { bytes, ...fields } = unpackRow(packed);
+    const { bytes, ...fields } = unpackMqttStateRow(packed);
     const json = JSON.stringify(fields).replaceAll(POSSIBLE_ID, (id) => ids.get(id) ?? id);
     // Safe cast: `json` is a serialized object.
-    state.set(key, packRow({ ...(JSON.parse(json) as object), ...(bytes && { bytes }) }));
+    state.set(key, packMqttStateRow({ ...(JSON.parse(json) as object), ...(bytes && { bytes }) }));
   }
   return state;
 }

@@ -5,15 +5,15 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { MOVED_QUEUES, ofType } from '@relevo/coordination/carried/entries';
-import type { Entry } from '@relevo/coordination/carried/entries';
+import { MOVED_QUEUES_LABEL, mirroredEntriesOfType } from '@relevo/coordination/carried/entries';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { MirrorLink } from '../mirror-link.ts';
-import { keepsLocalSettings } from '../local-resources.ts';
+import { shareGroupKeepsLocalSettings } from '../local-resources.ts';
 import { sendRelevoRequest } from '../moments/ask-source.ts';
-import { checkImportIsCurrent } from './adoptions.ts';
+import { checkStateImportIsCurrent } from './adoptions.ts';
 import type { StateEntriesDeps } from './adoptions.ts';
-import { settingsEntries } from './inexact-state.ts';
+import { shareGroupSettingsEntries } from './inexact-state.ts';
 
 const WAITING =
   'these queues keep their failed jobs unfinished, until a user who may configure them and write to their dead-letter topic sets errors.deadletterqueue.topic.name here';
@@ -23,33 +23,33 @@ const KEPT = "these queues keep their settings here, which differ from the sourc
 export async function copyShareGroupSettings(
   deps: StateEntriesDeps,
   scope: StateScope,
-  all: readonly Entry[],
-  queues: readonly Entry<'queue'>[],
+  all: readonly MirroredStateEntry[],
+  queues: readonly MirroredStateEntry<'queue'>[],
   found: readonly StateFinding[],
 ): Promise<StateFinding[]> {
   const { image, localState } = deps;
-  const findings = found.filter(({ text }) => text !== MOVED_QUEUES);
+  const findings = found.filter(({ text }) => text !== MOVED_QUEUES_LABEL);
   const moved = new Set(
-    found.flatMap(({ text, subject }) => (text === MOVED_QUEUES ? subject : [])),
+    found.flatMap(({ text, subject }) => (text === MOVED_QUEUES_LABEL ? subject : [])),
   );
-  const [moving, reading] = [groupsOf(queues), groupsOf(ofType(all, 'queue'))];
+  const [moving, reading] = [groupsOf(queues), groupsOf(mirroredEntriesOfType(all, 'queue'))];
   const isFirstPart = topicsOfMirror(image(), scope.mirror).every(
     (one) => one.phase !== 'promoted',
   );
-  const entries = new Map(ofType(all, 'settings').map((one) => [one.group, one]));
+  const entries = new Map(mirroredEntriesOfType(all, 'settings').map((one) => [one.group, one]));
   // Warn of share groups that have settings here but none at the source. Skip entries without a
   // `store` field: they come from standard Kafka requests, so their settings are unknown.
   for (const group of groupsOf(queues.filter(({ store }) => store !== undefined)))
     if (!entries.has(group) && image().groupSettings.has(group))
       findings.push({ text: KEPT, subject: group });
-  const carry = async (entry: Entry<'settings'>): Promise<void> => {
+  const carry = async (entry: MirroredStateEntry<'settings'>): Promise<void> => {
     const { group } = entry;
     const isDue = moving.has(group)
       ? !moved.has(group)
       : isFirstPart && !image().groupSettings.has(group);
-    const isKept = !isDue || (await keepsLocalSettings(deps, scope.mirror, entry));
+    const isKept = !isDue || (await shareGroupKeepsLocalSettings(deps, scope.mirror, entry));
     findings.push(...findingsOn(deps, entry, isKept));
-    if (!isKept) await localState.configure(entry, () => checkImportIsCurrent(image(), scope));
+    if (!isKept) await localState.configure(entry, () => checkStateImportIsCurrent(image(), scope));
   };
   const due = [...entries.values()].filter(({ group }) => moving.has(group) || !reading.has(group));
   await Promise.all(
@@ -71,16 +71,18 @@ export async function previewShareGroupSettings(
   topics: ReadonlySet<string>,
 ): Promise<StateFinding[]> {
   const answer = await sendRelevoRequest(link.source, { topics: [...topics], wantsMoment: true });
-  const entries = answer ? ofType([...settingsEntries(link, answer).values()], 'settings') : [];
+  const entries = answer
+    ? mirroredEntriesOfType([...shareGroupSettingsEntries(link, answer).values()], 'settings')
+    : [];
   const findings = entries.map(async (entry) =>
-    findingsOn(deps, entry, await keepsLocalSettings(deps, link.name, entry)),
+    findingsOn(deps, entry, await shareGroupKeepsLocalSettings(deps, link.name, entry)),
   );
   return (await Promise.all(findings)).flat();
 }
 
 function findingsOn(
   { image, localState }: StateEntriesDeps,
-  entry: Entry<'settings'>,
+  entry: MirroredStateEntry<'settings'>,
   isKept: boolean,
 ): StateFinding[] {
   const { group: subject, settings } = entry;
@@ -91,5 +93,5 @@ function findingsOn(
   return localState.wouldWait(entry) ? [{ text: WAITING, subject }] : [];
 }
 
-const groupsOf = (queues: readonly Entry<'queue'>[]): Set<string> =>
+const groupsOf = (queues: readonly MirroredStateEntry<'queue'>[]): Set<string> =>
   new Set(queues.map(({ group }) => group));

@@ -4,25 +4,25 @@
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { nextTurn } from '@relevo/base/sleep';
-import type { Entry } from '@relevo/coordination/carried/entries';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
 import { MirroredStateBuilder } from '@relevo/coordination/carried/mirrored-state-builder';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { GroupOffsetSync } from '../group-offset-sync.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { unmirroredStateWarnings } from './gaps.ts';
-import { settingsEntries } from './inexact-state.ts';
+import { shareGroupSettingsEntries } from './inexact-state.ts';
 import { internalTopicReader } from './masked-source.ts';
-import { ITEMS_PER_TURN, InternalTopicReplayer } from './internal-topic-replayer.ts';
+import { ITEMS_PER_EVENT_LOOP_TURN, InternalTopicReplayer } from './internal-topic-replayer.ts';
 import type { InternalTopicReplayerDeps } from './internal-topic-replayer.ts';
 
-export { readStateViaKafkaApi } from './inexact-state.ts';
+export { readGroupStateViaKafkaApi } from './inexact-state.ts';
 
 export type MirroredState = ReadonlyMap<string, Uint8Array>;
 /** Changed entries of the mirrored group and session state, by key. A null value means that it was deleted. */
 export type MirroredStateChanges = ReadonlyMap<string, Uint8Array | null>;
 
-export interface StateStep {
-  /** The entries that have changed since the previous call of `SourceState.advance`. */
+export interface MirroredStateUpdate {
+  /** The entries that have changed since the previous call of `SourceCoordinatorState.advance`. */
   readonly changes: MirroredStateChanges;
   /** The ids of the producers whose transactions the source's coordinator has decided to commit. */
   readonly committed: readonly number[];
@@ -36,7 +36,7 @@ export interface SourceStateDeps extends InternalTopicReplayerDeps {
   readonly groupOffsets: Pick<GroupOffsetSync, 'deletionsOf'>;
 }
 
-export class SourceState {
+export class SourceCoordinatorState {
   readonly #state = new Map<string, Uint8Array>();
   readonly state: MirroredState = this.#state;
   readonly #link: MirrorLink;
@@ -55,7 +55,7 @@ export class SourceState {
    * Updates `state` by replaying the source's internal topics up to the offsets in `moment`. On
    * failure, `state` is unchanged. Calls must not overlap.
    */
-  async advance(moment: SourceAnswer): Promise<StateStep> {
+  async advance(moment: SourceAnswer): Promise<MirroredStateUpdate> {
     const [link, deps] = [this.#link, this.#deps];
     if (this.#logs?.canReadTo(moment) !== true || this.#maskId !== moment.maskId)
       this.#logs = new InternalTopicReplayer(
@@ -77,7 +77,7 @@ export class SourceState {
       const known = this.#state.get(key) ?? null;
       if (known && value ? bytesEqual(known, value) : known === value) changes.delete(key);
       else changes.set(key, value);
-      if (++count % ITEMS_PER_TURN === 0) await nextTurn(deps.timers);
+      if (++count % ITEMS_PER_EVENT_LOOP_TURN === 0) await nextTurn(deps.timers);
     }
     for (const [key, value] of changes) {
       if (value === null) this.#state.delete(key);
@@ -92,8 +92,8 @@ export class SourceState {
   }
 }
 
-function factsOf(link: MirrorLink, moment: SourceAnswer): Map<string, Entry> {
-  const facts = settingsEntries(link, moment);
+function factsOf(link: MirrorLink, moment: SourceAnswer): Map<string, MirroredStateEntry> {
+  const facts = shareGroupSettingsEntries(link, moment);
   for (const [at, text] of unmirroredStateWarnings(moment).entries())
     facts.set(`gap ${at}`, { type: 'gap', text });
   return facts;

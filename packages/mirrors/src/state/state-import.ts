@@ -4,31 +4,35 @@ import { nextTurn } from '@relevo/base/sleep';
 import {
   JOBS_LEVEL,
   METADATA_VERSION,
-  hasTimelines,
-  levelOf,
+  supportsTopicTimelines,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { awaitsRewind } from '@relevo/controller/parts/mirrors';
+import { awaitsMirrorRewind } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {
-  BEYOND_TRUNCATION,
-  TRUNCATED_PRODUCERS,
+  GROUPS_PAST_TRUNCATION_LABEL,
+  UNFENCED_PRODUCERS_LABEL,
   RETAINED_TOPIC,
-  SESSIONS_TOPIC,
-  ofType,
-  unpackEntry,
+  MQTT_SESSIONS_TOPIC,
+  mirroredEntriesOfType,
+  unpackMirroredStateEntry,
 } from '@relevo/coordination/carried/entries';
-import type { Entry } from '@relevo/coordination/carried/entries';
-import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
+import {
+  GROUPS_TOPIC,
+  SHARE_STATE_TOPIC,
+  coordinatorPartitionOfGroup,
+} from '@relevo/domain/groups-topic';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { LocalGroups, LogOffsets } from '../broker-services.ts';
-import { abridgedList, formatFinding, groupBy } from '../copy-support.ts';
+import { abridgedList, formatMessageWithNames, groupBy } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import { sendEntriesToCoordinators } from './adoptions.ts';
 import type { StateEntriesDeps } from './adoptions.ts';
 import { sourceTopicKey } from './inexact-state.ts';
 import { copyShareGroupSettings, previewShareGroupSettings } from './queue-settings.ts';
-import { ITEMS_PER_TURN } from './internal-topic-replayer.ts';
+import { ITEMS_PER_EVENT_LOOP_TURN } from './internal-topic-replayer.ts';
 
 /** The most messages for the operator that an import returns. They take up room in the cluster metadata. */
 const NOTES_MAX = 30;
@@ -63,21 +67,24 @@ export class StateImport {
     state: ReadonlyMap<string, Uint8Array>,
     topics: readonly MirroredTopic[],
   ): Promise<string[]> {
-    if (!hasTimelines(this.#deps.image())) return [];
+    if (!supportsTopicTimelines(this.#deps.image())) return [];
     const parts = groupBy(topics, ({ phase }) => phase).filter(
       ([phase]) => phase === 'promoting' || phase === 'rewinding',
     );
     const scoped = await Promise.all(
       parts.map(async ([, part]) => [await this.#scopeOf(link, part), part] as const),
     );
-    const entries: Entry[] = [];
+    const entries: MirroredStateEntry[] = [];
     for (const value of [...state.values()])
-      if (entries.push(unpackEntry(value)) % ITEMS_PER_TURN === 0)
+      if (entries.push(unpackMirroredStateEntry(value)) % ITEMS_PER_EVENT_LOOP_TURN === 0)
         await nextTurn(this.#deps.timers);
     const findings = await Promise.all(
       scoped.map(([scope, part]) => this.#send(scope, part, entries)),
     );
-    return [...ofType(entries, 'gap').map(({ text }) => text), ...notesOf(findings.flat())];
+    return [
+      ...mirroredEntriesOfType(entries, 'gap').map(({ text }) => text),
+      ...notesOf(findings.flat()),
+    ];
   }
 
   /**
@@ -104,7 +111,7 @@ export class StateImport {
     // Mirrored offsets can be committed only to groups without members. Evict the members now, so
     // that the mirror need not wait for the session timeout of consumers that have stopped.
     await this.#deps.groups.removeReaders(new Set(part.map(({ name }) => name)), link.selectsGroup);
-    return notesOf(findings.filter(({ text }) => text === BEYOND_TRUNCATION));
+    return notesOf(findings.filter(({ text }) => text === GROUPS_PAST_TRUNCATION_LABEL));
   }
 
   /**
@@ -114,14 +121,14 @@ export class StateImport {
   followQueues(
     link: MirrorLink,
     topics: readonly MirroredTopic[],
-    queues: readonly Entry<'queue'>[],
+    queues: readonly MirroredStateEntry<'queue'>[],
   ): Promise<string[]> {
     return this.#whileMirroring(link, topics, SHARE_STATE_TOPIC, queues);
   }
 
   /** Warns of share groups whose settings in the source cluster would not take effect in this cluster. */
   async compareSettings(link: MirrorLink, topics: ReadonlySet<string>): Promise<string[]> {
-    return hasTimelines(this.#deps.image())
+    return supportsTopicTimelines(this.#deps.image())
       ? notesOf(await previewShareGroupSettings(this.#deps, link, topics))
       : [];
   }
@@ -130,7 +137,7 @@ export class StateImport {
   compareOffsets(
     link: MirrorLink,
     topics: readonly MirroredTopic[],
-    offsets: readonly Entry<'offset'>[],
+    offsets: readonly MirroredStateEntry<'offset'>[],
   ): Promise<string[]> {
     return this.#whileMirroring(link, topics, GROUPS_TOPIC, offsets);
   }
@@ -139,14 +146,14 @@ export class StateImport {
     link: MirrorLink,
     topics: readonly MirroredTopic[],
     internal: string,
-    entries: readonly Entry<'queue' | 'offset'>[],
+    entries: readonly MirroredStateEntry<'queue' | 'offset'>[],
   ): Promise<string[]> {
     const part = topics.filter(({ phase }) => phase === 'mirroring');
-    if (part.length === 0 || !hasTimelines(this.#deps.image())) return [];
+    if (part.length === 0 || !supportsTopicTimelines(this.#deps.image())) return [];
     const scope = await this.#scopeOf(
       link,
       part,
-      new Set(ofType(entries, 'queue').map(({ topicId }) => topicId)),
+      new Set(mirroredEntriesOfType(entries, 'queue').map(({ topicId }) => topicId)),
     );
     return notesOf(await sendEntriesToCoordinators(this.#deps, scope, internal, entries, byGroup));
   }
@@ -171,7 +178,7 @@ export class StateImport {
       const topic = image().topicsById.get(topicId);
       const find = (which: 'earliest' | 'latest'): Promise<number[]> =>
         Promise.all(topic?.partitions.map((_, at) => offsets.find(topic.name, at, which)) ?? []);
-      const fixed = awaitsRewind(entry)
+      const fixed = awaitsMirrorRewind(entry)
         ? (entry.cut?.ends ?? [])
         : phase === 'promoting'
           ? entry.ends
@@ -200,7 +207,7 @@ export class StateImport {
    */
   async #sendGroups(
     scope: StateScope,
-    entries: readonly Entry<'offset' | 'queue'>[],
+    entries: readonly MirroredStateEntry<'offset' | 'queue'>[],
   ): Promise<StateFinding[]> {
     const send = (sparesTransactions: boolean): Promise<StateFinding[]> =>
       sendEntriesToCoordinators(
@@ -212,18 +219,21 @@ export class StateImport {
       );
     const found = await send(true);
     const producerIds = found.flatMap(({ text, subject }) =>
-      text === TRUNCATED_PRODUCERS ? Number(subject) : [],
+      text === UNFENCED_PRODUCERS_LABEL ? Number(subject) : [],
     );
     if (producerIds.length === 0) return found;
     await this.#deps.fenceTransactions({ producerIds });
-    return [...found.filter(({ text }) => text !== TRUNCATED_PRODUCERS), ...(await send(false))];
+    return [
+      ...found.filter(({ text }) => text !== UNFENCED_PRODUCERS_LABEL),
+      ...(await send(false)),
+    ];
   }
 
   async #sendSchedules(
     scope: StateScope,
-    entries: readonly Entry<'schedule'>[],
+    entries: readonly MirroredStateEntry<'schedule'>[],
   ): Promise<StateFinding[]> {
-    if (levelOf(this.#deps.image().features, METADATA_VERSION) >= JOBS_LEVEL)
+    if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= JOBS_LEVEL)
       return sendEntriesToCoordinators(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
     const text = `these schedules do not carry over, because they need ${METADATA_VERSION} ${JOBS_LEVEL}`;
     return entries.map(({ name }) => ({ text, subject: name }));
@@ -232,33 +242,42 @@ export class StateImport {
   async #send(
     scope: StateScope,
     topics: readonly MirroredTopic[],
-    all: readonly Entry[],
+    all: readonly MirroredStateEntry[],
   ): Promise<StateFinding[]> {
     const deps = this.#deps;
     const ids = new Set(
       topics.map(({ name, sourceTopicId }) => sourceTopicKey(name, sourceTopicId)),
     );
     const entries = all.filter((entry) => !('topicId' in entry) || ids.has(entry.topicId));
-    const queues = ofType(entries, 'queue');
+    const queues = mirroredEntriesOfType(entries, 'queue');
     const owners = new Map(queues.map(({ store, group }) => [store?.storeId, group]));
-    const jobs = ofType(entries, 'page', 'note').flatMap((entry) => {
+    const jobs = mirroredEntriesOfType(entries, 'page', 'note').flatMap((entry) => {
       const group = owners.get(entry.storeId);
       return group === undefined ? [] : { ...entry, group };
     });
-    const offsets = scope.phase === 'rewinding' ? ofType(entries, 'offset') : [];
-    const mqtt = ofType(entries, 'topic').some(({ rowId }) => ids.has(rowId)) ? entries : [];
-    const sessions = ofType(mqtt, 'client', 'subscriptions', 'progress', 'outbox', 'batch');
+    const offsets = scope.phase === 'rewinding' ? mirroredEntriesOfType(entries, 'offset') : [];
+    const mqtt = mirroredEntriesOfType(entries, 'topic').some(({ rowId }) => ids.has(rowId))
+      ? entries
+      : [];
+    const sessions = mirroredEntriesOfType(
+      mqtt,
+      'client',
+      'subscriptions',
+      'progress',
+      'outbox',
+      'batch',
+    );
     const sent = await Promise.all([
       this.#sendGroups(scope, [...offsets, ...queues]),
-      this.#sendSchedules(scope, ofType(entries, 'schedule')),
+      this.#sendSchedules(scope, mirroredEntriesOfType(entries, 'schedule')),
       sendEntriesToCoordinators(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
       // An MQTT session keeps its partition (`shard`): all clusters have the same partition count.
-      sendEntriesToCoordinators(deps, scope, SESSIONS_TOPIC, sessions, ({ shard }) => shard),
+      sendEntriesToCoordinators(deps, scope, MQTT_SESSIONS_TOPIC, sessions, ({ shard }) => shard),
       sendEntriesToCoordinators(
         deps,
         scope,
         RETAINED_TOPIC,
-        ofType(mqtt, 'topic', 'position', 'message'),
+        mirroredEntriesOfType(mqtt, 'topic', 'position', 'message'),
         () => 0,
       ),
     ]);
@@ -267,12 +286,12 @@ export class StateImport {
 }
 
 const byGroup = ({ group }: { readonly group: string }, partitions: number): number =>
-  groupPartition(group, partitions);
+  coordinatorPartitionOfGroup(group, partitions);
 
 const notesOf = (findings: readonly StateFinding[]): string[] =>
   abridgedList(
     groupBy(findings, ({ text }) => text).flatMap(([text, all]) =>
-      formatFinding(
+      formatMessageWithNames(
         text,
         all.map(({ subject }) => subject),
       ),

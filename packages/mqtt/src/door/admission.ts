@@ -10,30 +10,31 @@ import { authenticationError } from '@relevo/services/security/authenticator';
 import type { UnauthenticatedClient, Authenticator } from '@relevo/services/security/authenticator';
 import type { Login } from '@relevo/services/security/auth-sessions';
 import { clientIdProblem } from '../services/connections.ts';
-import type { ConnectRequest } from '../services/device.ts';
+import type { MqttConnectRequest } from '../services/device.ts';
 import type { ConnectPacket } from './decode.ts';
-import { Refusal } from './reasons.ts';
-import { REQUESTS_MAX } from './request-budget.ts';
-import { ALIASES_MAX } from './topic-aliases.ts';
-import type { Properties } from './wire.ts';
+import { MqttRefusalError } from './reasons.ts';
+import { MQTT_UNANSWERED_REQUESTS_MAX } from './request-budget.ts';
+import { MQTT_TOPIC_ALIASES_MAX } from './topic-aliases.ts';
+import type { MqttPacketProperties } from './wire.ts';
 
 const JWT = /^ey[\w-]+\.[\w-]+\.[\w-]*$/;
 
-export function clientIdOf(
+export function resolveMqttClientId(
   { clientId, version, cleanStart }: ConnectPacket,
   random: Random,
 ): string {
   const problem = clientIdProblem(clientId);
-  if (problem !== undefined) throw new Refusal('clientIdInvalid', problem);
+  if (problem !== undefined) throw new MqttRefusalError('clientIdInvalid', problem);
   if (clientId !== '') return clientId;
-  if (version === '3.1') throw new Refusal('clientIdInvalid', 'MQTT 3.1 needs a client id');
+  if (version === '3.1')
+    throw new MqttRefusalError('clientIdInvalid', 'MQTT 3.1 needs a client id');
   if (version === '3.1.1' && !cleanStart)
-    throw new Refusal('clientIdInvalid', 'a persistent session needs a client id');
+    throw new MqttRefusalError('clientIdInvalid', 'a persistent session needs a client id');
   return `auto-${Buffer.from(random.bytes(9)).toString('hex')}`;
 }
 
 /** Authenticates a CONNECT packet. A listener without SASL ignores user and password. */
-export async function logIn(
+export async function authenticateMqttConnect(
   logins: Authenticator,
   applicant: UnauthenticatedClient,
   { user = '', password, properties }: ConnectPacket,
@@ -44,7 +45,7 @@ export async function logIn(
     const { message } = refused(
       'enhanced authentication is not supported: send a password, or a token as the password',
     );
-    throw new Refusal('badAuthenticationMethod', message);
+    throw new MqttRefusalError('badAuthenticationMethod', message);
   }
   if (password === undefined || applicant.security.login !== 'sasl')
     return logins.implicit(applicant);
@@ -63,7 +64,7 @@ export async function logIn(
       : logins.withPassword(applicant, user, secret));
   } catch (error) {
     throw error instanceof ApiError && !error.retriable
-      ? new Refusal('badUserOrPassword', error.message)
+      ? new MqttRefusalError('badUserOrPassword', error.message)
       : error;
   }
 }
@@ -72,11 +73,11 @@ export const cappedSessionExpiry = (seconds: number, config: MqttConfig): number
   Math.min(seconds, Math.floor(config['mqtt.session.expiry.max.ms'] / 1000));
 
 /** Negotiates a CONNECT. Returns the session's parameters (`request`), and the properties for CONNACK (`told`). */
-export function negotiateConnect(
+export function negotiateMqttConnect(
   connect: ConnectPacket,
   clientId: string,
   config: MqttConfig,
-): { readonly request: ConnectRequest; readonly told: Properties } {
+): { readonly request: MqttConnectRequest; readonly told: MqttPacketProperties } {
   const { version, cleanStart, will } = connect;
   const unstated = version === '5' ? 0xffff : config['mqtt.inflight.max'];
   const { sessionExpirySeconds = 0, receiveMaximum = unstated } = connect.properties;
@@ -87,8 +88,8 @@ export function negotiateConnect(
     told: {
       assignedClientId: clientId === connect.clientId ? undefined : clientId,
       sessionExpirySeconds: expirySeconds === asked ? undefined : expirySeconds,
-      receiveMaximum: REQUESTS_MAX,
-      topicAliasMaximum: ALIASES_MAX,
+      receiveMaximum: MQTT_UNANSWERED_REQUESTS_MAX,
+      topicAliasMaximum: MQTT_TOPIC_ALIASES_MAX,
       maximumPacketSize: config['mqtt.packet.max.bytes'],
     },
   };

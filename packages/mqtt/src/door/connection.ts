@@ -15,9 +15,9 @@ import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/p
 import { sleep } from '@relevo/base/sleep';
 import { NO_CLIENT } from '@relevo/base/thread-budget';
 import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
-import type { ThreadClient } from '@relevo/base/thread-usage';
+import type { EventLoopClient } from '@relevo/base/thread-usage';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
-import { canonicalHost, userOf } from '@relevo/services/core/caller';
+import { canonicalHost, userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/authenticator';
 import type { Authenticator } from '@relevo/services/security/authenticator';
@@ -25,20 +25,20 @@ import type { AuthSession, AuthSessions } from '@relevo/services/security/auth-s
 import type { MqttServices } from '../services/create-mqtt.ts';
 import type { DisconnectOptions } from '../services/device.ts';
 import { SUBSCRIBE_BYTES_MAX } from '../services/subscriptions.ts';
-import { clientIdOf, logIn, negotiateConnect } from './admission.ts';
+import { resolveMqttClientId, authenticateMqttConnect, negotiateMqttConnect } from './admission.ts';
 import { MqttPacketHandler } from './packet-handler.ts';
 import type { MqttPacketHandlerDeps } from './packet-handler.ts';
-import { decodeConnect } from './decode.ts';
+import { decodeMqttConnect } from './decode.ts';
 import type { ConnectPacket } from './decode.ts';
 import { PacketEncoder } from './encode.ts';
 import { PacketFramer } from './framer.ts';
 import { PacketWriter } from './packet-writer.ts';
 import type { PacketWriterDeps, PacketWriterEvents } from './packet-writer.ts';
-import { Refusal, TRANSIENT_REASONS, reasonForError } from './reasons.ts';
-import type { Reason } from './reasons.ts';
-import { DUP_FLAG, FIRST_BYTE, packetTypeName } from './wire.ts';
+import { MqttRefusalError, TRANSIENT_MQTT_REASONS, mqttReasonForError } from './reasons.ts';
+import type { MqttReasonName } from './reasons.ts';
+import { DUP_FLAG, MQTT_PACKET_FIRST_BYTE, packetTypeName } from './wire.ts';
 
-export const TIMEOUT_CHECK_INTERVAL_MS = 250;
+export const MQTT_TIMEOUT_CHECK_INTERVAL_MS = 250;
 const CONNECT_TIMEOUT_MS = 10_000;
 /** Size limit for a CONNECT packet: enough for a will message of maximum size plus an authentication token. */
 const CONNECT_BYTES_MAX = 128 * 1024;
@@ -72,7 +72,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
   readonly #framer = new PacketFramer();
   readonly #outbound: PacketWriter;
   readonly #turnstile: RequestGate;
-  #client: ThreadClient;
+  #client: EventLoopClient;
   #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
   #flow: 'reading' | 'paused' | 'ended' = 'reading';
   /**
@@ -165,7 +165,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
    */
   review(): boolean {
     const isLate = this.#waitedMs >= this.#waitLimitMs;
-    if (this.#input !== 'queued') this.#waitedMs += TIMEOUT_CHECK_INTERVAL_MS;
+    if (this.#input !== 'queued') this.#waitedMs += MQTT_TIMEOUT_CHECK_INTERVAL_MS;
     if (this.#state === 'closed' && this.#flow === 'ended') {
       if (isLate) this.#deps.budget.forget(this);
       return this.#deps.budget.has(this);
@@ -178,7 +178,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
   }
 
   /** Closes the connection, and tells the client why if its MQTT version allows that. */
-  refuse(reason: Reason, why: string): void {
+  refuse(reason: MqttReasonName, why: string): void {
     if (this.#state === 'closed') return;
     const { counters, logger } = this.#deps;
     counters.errors(reason).add(1);
@@ -189,7 +189,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
       why,
     });
     if (this.#state === 'open') this.#outbound.answer(this.#encoder.disconnect(reason, why));
-    else if (!TRANSIENT_REASONS.includes(reason))
+    else if (!TRANSIENT_MQTT_REASONS.includes(reason))
       this.#outbound.answer(this.#encoder.refuse(reason, why));
     this.leave({ reason: why, sendsWill: true });
   }
@@ -229,7 +229,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
       if (this.#state === 'new') checkOpening(first);
       else if (this.#outbound.hasTooManyUnreadResponses || conversation?.admits(first) !== true)
         return 'held';
-      if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
+      if (isStopping() && first !== MQTT_PACKET_FIRST_BYTE.disconnect) return 'held';
       if (!turnstile(this.#client, packetTypeName(first))) return 'queued';
       const packet = this.#framer.next(this.#bytesMax(first));
       if (packet === undefined) break;
@@ -248,19 +248,20 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     const kind = firstByte & ~DUP_FLAG;
     // Before MQTT 5, (UN)SUBSCRIBE may exceed the packet size limit: those clients are not told the
     // limit, and repeat all their filters in one packet when they reconnect.
-    const hasFilters = kind === FIRST_BYTE.subscribe || kind === FIRST_BYTE.unsubscribe;
+    const hasFilters =
+      kind === MQTT_PACKET_FIRST_BYTE.subscribe || kind === MQTT_PACKET_FIRST_BYTE.unsubscribe;
     return hasFilters && this.#encoder.version !== '5'
       ? Math.max(bytesMax, SUBSCRIBE_BYTES_MAX)
       : bytesMax;
   }
 
   #connect(packet: Buffer): void {
-    const connect = decodeConnect(
+    const connect = decodeMqttConnect(
       packet,
       (version) => (this.#encoder = new PacketEncoder(version)),
     );
     this.#encoder = new PacketEncoder(connect.version, connect.properties);
-    this.#clientId = clientIdOf(connect, this.#deps.random);
+    this.#clientId = resolveMqttClientId(connect, this.#deps.random);
     this.#state = 'connecting';
     this.#wait(LOGIN_TIMEOUT_MS);
     this.#open(connect).catch((error: unknown) => this.#fail(error));
@@ -275,11 +276,11 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
     const caller = await this.#admit(connect);
     if (caller === undefined) return;
     this.#client = caller;
-    const { request, told } = negotiateConnect(connect, caller.clientId, config);
+    const { request, told } = negotiateMqttConnect(connect, caller.clientId, config);
     const session = await mqtt.connect(caller, request, arrival).catch((error: unknown) => {
       const isForeign = error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED';
       throw isForeign
-        ? logins.refused({ caller }, 'session', error, userOf(caller.principal))
+        ? logins.refused({ caller }, 'session', error, userNameOfPrincipal(caller.principal))
         : error;
     });
     if (this.#state === 'closed') {
@@ -321,7 +322,7 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
       protocol: 'mqtt',
     });
     sessions.checkServesClients();
-    const login = await logIn(
+    const login = await authenticateMqttConnect(
       logins,
       { caller: callerOf(ANONYMOUS), security, tls: origin.tls },
       connect,
@@ -334,9 +335,9 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
   }
 
   #fail(error: unknown): void {
-    if (error instanceof Refusal) this.refuse(error.reason, error.message);
+    if (error instanceof MqttRefusalError) this.refuse(error.reason, error.message);
     else if (error instanceof ApiError) {
-      this.refuse(error.retriable ? 'unavailable' : reasonForError(error), error.message);
+      this.refuse(error.retriable ? 'unavailable' : mqttReasonForError(error), error.message);
     } else {
       this.#deps.logger.error('an MQTT packet could not be handled', { error: messageOf(error) });
       this.refuse('unspecified', 'internal error: see the log of the broker');
@@ -371,8 +372,8 @@ export class MqttConnection implements SocketEvents, PacketWriterEvents {
 }
 
 function checkOpening(firstByte: number): void {
-  if (firstByte === FIRST_BYTE.connect) return;
-  throw new Refusal(
+  if (firstByte === MQTT_PACKET_FIRST_BYTE.connect) return;
+  throw new MqttRefusalError(
     'protocolError',
     firstByte === TLS_HANDSHAKE
       ? 'the client speaks TLS, which this listener does not: use mqtt:// or ws://'

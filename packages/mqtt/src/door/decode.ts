@@ -1,24 +1,29 @@
 /**
  * Decodes MQTT packets from clients. A packet that by itself violates the standard throws a
- * `Refusal`, which closes the connection.
+ * `MqttRefusalError`, which closes the connection.
  */
 import type { Buffer } from 'node:buffer';
-import { MQTT_LEVELS_MAX, isMqttName, parseSubscription } from '@relevo/domain/mqtt-names';
+import { MQTT_LEVELS_MAX, isMqttName, parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
-import type { ConnectRequest, SubscribeRequest } from '../services/device.ts';
+import type { MqttConnectRequest, SubscribeRequest } from '../services/device.ts';
 import { SUBSCRIPTIONS_MAX } from '../services/subscriptions.ts';
-import { FieldReader, malformedPacketError } from './field-reader.ts';
-import { REASON_CODES, Refusal } from './reasons.ts';
-import { DUP_FLAG, FIRST_BYTE, MESSAGE_PROPERTIES, isPublish } from './wire.ts';
-import type { Properties, PropertyName, MqttVersion } from './wire.ts';
+import { MqttFieldReader, malformedPacketError } from './field-reader.ts';
+import { MQTT_REASON_CODES, MqttRefusalError } from './reasons.ts';
+import {
+  DUP_FLAG,
+  MQTT_PACKET_FIRST_BYTE,
+  MQTT_MESSAGE_PROPERTIES,
+  isPublishPacket,
+} from './wire.ts';
+import type { MqttPacketProperties, MqttPropertyName, MqttVersion } from './wire.ts';
 
-export interface ConnectPacket extends Pick<ConnectRequest, 'version' | 'cleanStart' | 'will'> {
+export interface ConnectPacket extends Pick<MqttConnectRequest, 'version' | 'cleanStart' | 'will'> {
   readonly isBridge: boolean;
   readonly keepAliveSeconds: number;
   readonly clientId: string;
   readonly user: string | undefined;
   readonly password: Uint8Array | undefined;
-  readonly properties: Properties;
+  readonly properties: MqttPacketProperties;
 }
 
 export interface PublishPacket {
@@ -31,7 +36,7 @@ export interface PublishPacket {
 
 type Acknowledgement = 'puback' | 'pubrec' | 'pubrel' | 'pubcomp';
 
-export type Packet =
+export type DecodedMqttPacket =
   | PublishPacket
   | { readonly kind: Acknowledgement; readonly packetId: number; readonly isRefusal: boolean }
   | {
@@ -47,7 +52,7 @@ export type Packet =
       readonly expirySeconds: number | undefined;
     };
 
-const OF_CONNECT: readonly PropertyName[] = [
+const OF_CONNECT: readonly MqttPropertyName[] = [
   'sessionExpirySeconds',
   'receiveMaximum',
   'maximumPacketSize',
@@ -57,9 +62,9 @@ const OF_CONNECT: readonly PropertyName[] = [
   'authenticationMethod',
   'authenticationData',
 ];
-const OF_PUBLISH: readonly PropertyName[] = [...MESSAGE_PROPERTIES, 'topicAlias'];
-const OF_WILL: readonly PropertyName[] = [...MESSAGE_PROPERTIES, 'willDelaySeconds'];
-const OF_DISCONNECT: readonly PropertyName[] = [
+const OF_PUBLISH: readonly MqttPropertyName[] = [...MQTT_MESSAGE_PROPERTIES, 'topicAlias'];
+const OF_WILL: readonly MqttPropertyName[] = [...MQTT_MESSAGE_PROPERTIES, 'willDelaySeconds'];
+const OF_DISCONNECT: readonly MqttPropertyName[] = [
   'sessionExpirySeconds',
   'reasonString',
   'serverReference',
@@ -87,7 +92,7 @@ const FILTERS_MAX = 2 * SUBSCRIPTIONS_MAX;
  * Decodes a CONNECT packet. `onVersion` is called as soon as the MQTT version is known, because the
  * version decides how errors in the rest of the packet are reported.
  */
-export function decodeConnect(
+export function decodeMqttConnect(
   packet: Buffer,
   onVersion: (version: MqttVersion) => void,
 ): ConnectPacket {
@@ -127,37 +132,41 @@ export function decodeConnect(
 }
 
 /** Decodes any packet that follows CONNECT. A payload is a view of `packet`, not a copy. */
-export function decodePacket(packet: Buffer, version: MqttVersion): Packet {
+export function decodePacket(packet: Buffer, version: MqttVersion): DecodedMqttPacket {
   const reader = bodyOf(packet);
   return complete(reader, readBody(reader, version, packet.readUInt8(0)));
 }
 
-function readBody(reader: FieldReader, version: MqttVersion, firstByte: number): Packet {
-  if (isPublish(firstByte)) return readPublish(reader, version, firstByte);
+function readBody(
+  reader: MqttFieldReader,
+  version: MqttVersion,
+  firstByte: number,
+): DecodedMqttPacket {
+  if (isPublishPacket(firstByte)) return readPublish(reader, version, firstByte);
   switch (version === '3.1' ? firstByte & ~DUP_FLAG : firstByte) {
-    case FIRST_BYTE.puback:
+    case MQTT_PACKET_FIRST_BYTE.puback:
       return readAcknowledgement(reader, version, 'puback');
-    case FIRST_BYTE.pubrec:
+    case MQTT_PACKET_FIRST_BYTE.pubrec:
       return readAcknowledgement(reader, version, 'pubrec');
-    case FIRST_BYTE.pubrel:
+    case MQTT_PACKET_FIRST_BYTE.pubrel:
       return readAcknowledgement(reader, version, 'pubrel');
-    case FIRST_BYTE.pubcomp:
+    case MQTT_PACKET_FIRST_BYTE.pubcomp:
       return readAcknowledgement(reader, version, 'pubcomp');
-    case FIRST_BYTE.subscribe:
+    case MQTT_PACKET_FIRST_BYTE.subscribe:
       return readSubscribe(reader, version);
-    case FIRST_BYTE.unsubscribe: {
+    case MQTT_PACKET_FIRST_BYTE.unsubscribe: {
       const packetId = readPacketId(reader);
       readProperties(reader, version, []);
       return { kind: 'unsubscribe', packetId, filters: readFilters(reader, (filter) => filter) };
     }
-    case FIRST_BYTE.pingreq:
+    case MQTT_PACKET_FIRST_BYTE.pingreq:
       return { kind: 'pingreq' };
-    case FIRST_BYTE.disconnect: {
+    case MQTT_PACKET_FIRST_BYTE.disconnect: {
       const code = readCode(reader, version);
       const properties = reader.hasMore ? readProperties(reader, version, OF_DISCONNECT) : {};
       return { kind: 'disconnect', code, expirySeconds: properties.sessionExpirySeconds };
     }
-    case FIRST_BYTE.connect:
+    case MQTT_PACKET_FIRST_BYTE.connect:
       throw forbidden('a connection may send only one CONNECT');
     default:
       throw malformedPacketError(
@@ -172,14 +181,14 @@ function versionOf(name: string, level: number): MqttVersion {
   if (name === 'MQTT' && level === 5) return '5';
   if (name !== 'MQTT' && name !== 'MQIsdp')
     throw malformedPacketError('the protocol name is not MQTT');
-  throw new Refusal(
+  throw new MqttRefusalError(
     'unsupportedVersion',
     `protocol level ${level} of ${name} is not supported: set the client to MQTT 3.1, 3.1.1 or 5`,
   );
 }
 
 function readWill(
-  reader: FieldReader,
+  reader: MqttFieldReader,
   version: MqttVersion,
   qos: Qos,
   retain: boolean,
@@ -190,7 +199,7 @@ function readWill(
   return { message, delaySeconds: properties.willDelaySeconds ?? 0 };
 }
 
-function readPublish(reader: FieldReader, version: MqttVersion, flags: number): PublishPacket {
+function readPublish(reader: MqttFieldReader, version: MqttVersion, flags: number): PublishPacket {
   const qos = twoBits(flags >> 1, 'QoS');
   if (qos === 0 && (flags & DUP_FLAG) !== 0) throw malformedPacketError('DUP is set with QoS 0');
   const name = reader.plainText();
@@ -203,7 +212,7 @@ function readPublish(reader: FieldReader, version: MqttVersion, flags: number): 
   return { kind: 'publish', packetId, message, alias: properties.topicAlias };
 }
 
-function messageOf(plain: MqttMessage, properties: Properties): MqttMessage {
+function messageOf(plain: MqttMessage, properties: MqttPacketProperties): MqttMessage {
   const { topicAlias, willDelaySeconds: _, ...own } = properties;
   if (plain.name !== '' || topicAlias === undefined) checkName(plain.name);
   if (own.responseTopic !== undefined) checkName(own.responseTopic);
@@ -212,24 +221,24 @@ function messageOf(plain: MqttMessage, properties: Properties): MqttMessage {
 
 function checkName(name: string): void {
   if (isMqttName(name)) return;
-  throw new Refusal(
+  throw new MqttRefusalError(
     'nameInvalid',
     `${quoted(name)} is no topic name: it must not be empty, have + or #, or more than ${MQTT_LEVELS_MAX} levels`,
   );
 }
 
 function readAcknowledgement(
-  reader: FieldReader,
+  reader: MqttFieldReader,
   version: MqttVersion,
   kind: Acknowledgement,
-): Packet {
+): DecodedMqttPacket {
   const packetId = readPacketId(reader);
-  const isRefusal = readCode(reader, version) >= REASON_CODES.unspecified;
+  const isRefusal = readCode(reader, version) >= MQTT_REASON_CODES.unspecified;
   if (reader.hasMore) readProperties(reader, version, ['reasonString']);
   return { kind, packetId, isRefusal };
 }
 
-function readSubscribe(reader: FieldReader, version: MqttVersion): Packet {
+function readSubscribe(reader: MqttFieldReader, version: MqttVersion): DecodedMqttPacket {
   const packetId = readPacketId(reader);
   const identifier = readProperties(reader, version, ['subscriptionId']).subscriptionId;
   if (identifier === 0) throw forbidden('a Subscription Identifier must not be 0');
@@ -252,40 +261,40 @@ function readSubscribe(reader: FieldReader, version: MqttVersion): Packet {
 }
 
 function readFilters<Item>(
-  reader: FieldReader,
+  reader: MqttFieldReader,
   itemOf: (filter: string, isShared: boolean) => Item,
 ): Item[] {
   if (!reader.hasMore) throw forbidden('the packet needs at least one filter');
   const items: Item[] = [];
   while (reader.hasMore) {
     const filter = reader.text();
-    const parsed = parseSubscription(filter);
+    const parsed = parseMqttSubscription(filter);
     if (parsed === undefined) {
-      throw new Refusal(
+      throw new MqttRefusalError(
         'filterInvalid',
         `${quoted(filter)} is no filter: + must be a whole level, # the last of at most ${MQTT_LEVELS_MAX}, and a shared one is $share/GROUP/filter`,
       );
     }
     if (items.push(itemOf(filter, parsed.group !== undefined)) > FILTERS_MAX)
-      throw new Refusal('quotaExceeded', `a packet may have ${FILTERS_MAX} filters`);
+      throw new MqttRefusalError('quotaExceeded', `a packet may have ${FILTERS_MAX} filters`);
   }
   return items;
 }
 
-function readPacketId(reader: FieldReader): number {
+function readPacketId(reader: MqttFieldReader): number {
   const packetId = reader.uint16();
   if (packetId === 0) throw forbidden('a packet id must not be 0');
   return packetId;
 }
 
-const readCode = (reader: FieldReader, version: MqttVersion): number =>
-  version === '5' && reader.hasMore ? reader.uint8() : REASON_CODES.success;
+const readCode = (reader: MqttFieldReader, version: MqttVersion): number =>
+  version === '5' && reader.hasMore ? reader.uint8() : MQTT_REASON_CODES.success;
 
 const readProperties = (
-  reader: FieldReader,
+  reader: MqttFieldReader,
   version: MqttVersion,
-  allowed: readonly PropertyName[],
-): Properties => (version === '5' ? reader.properties(allowed) : {});
+  allowed: readonly MqttPropertyName[],
+): MqttPacketProperties => (version === '5' ? reader.properties(allowed) : {});
 
 function twoBits(bits: number, field: string): 0 | 1 | 2 {
   const value = bits & 3;
@@ -293,17 +302,17 @@ function twoBits(bits: number, field: string): 0 | 1 | 2 {
   throw malformedPacketError(`${field} is 3`);
 }
 
-function bodyOf(packet: Buffer): FieldReader {
-  const reader = new FieldReader(packet);
+function bodyOf(packet: Buffer): MqttFieldReader {
+  const reader = new MqttFieldReader(packet);
   reader.uint8();
   reader.varint();
   return reader;
 }
 
-function complete<Decoded>(reader: FieldReader, decoded: Decoded): Decoded {
+function complete<Decoded>(reader: MqttFieldReader, decoded: Decoded): Decoded {
   if (reader.hasMore) throw malformedPacketError('it has bytes after its last field');
   return decoded;
 }
 
-const forbidden = (what: string): Refusal => new Refusal('protocolError', what);
+const forbidden = (what: string): MqttRefusalError => new MqttRefusalError('protocolError', what);
 const quoted = (text: string): string => JSON.stringify(text.slice(0, QUOTED_MAX));

@@ -1,5 +1,5 @@
 import type { Counter, Metrics } from '@relevo/base/ports';
-import type { Reason } from './reasons.ts';
+import type { MqttReasonName } from './reasons.ts';
 
 export class MqttMetrics {
   readonly received: Counter;
@@ -24,7 +24,7 @@ export class MqttMetrics {
     this.errors('malformedPacket').add(0);
   }
 
-  errors(reason: Reason): Counter {
+  errors(reason: MqttReasonName): Counter {
     const help = 'MQTT requests that were refused, and connections that the broker has closed.';
     return this.#metrics.counter('relevo_mqtt_errors_total', help, { reason });
   }

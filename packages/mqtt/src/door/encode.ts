@@ -2,23 +2,23 @@
 import { Buffer } from 'node:buffer';
 import { isMqttName } from '@relevo/domain/mqtt-names';
 import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
-import type { Delivery } from '../services/device.ts';
-import { REASON_CODES, CONNACK_RETURN_CODES } from './reasons.ts';
-import type { Reason } from './reasons.ts';
+import type { MqttDelivery } from '../services/device.ts';
+import { MQTT_REASON_CODES, CONNACK_RETURN_CODES } from './reasons.ts';
+import type { MqttReasonName } from './reasons.ts';
 import {
-  DISALLOWED_CHARACTERS,
-  FIRST_BYTE,
-  MESSAGE_PROPERTIES,
-  PROPERTIES,
-  USER_PROPERTY,
+  MQTT_DISALLOWED_CHARACTERS,
+  MQTT_PACKET_FIRST_BYTE,
+  MQTT_MESSAGE_PROPERTIES,
+  MQTT_PROPERTIES,
+  MQTT_USER_PROPERTY_ID,
 } from './wire.ts';
-import type { Properties, PropertyName, MqttVersion } from './wire.ts';
+import type { MqttPacketProperties, MqttPropertyName, MqttVersion } from './wire.ts';
 
 const FIELD_BYTES_MAX = 0xffff;
 /** Payloads up to this size are copied for each receiver. Larger ones are shared. */
 const COPIED_BYTES_MAX = 2048;
 const NOTHING = new Uint8Array(0);
-const OF_CONNACK: readonly PropertyName[] = [
+const OF_CONNACK: readonly MqttPropertyName[] = [
   'sessionExpirySeconds',
   'assignedClientId',
   'receiveMaximum',
@@ -26,7 +26,7 @@ const OF_CONNACK: readonly PropertyName[] = [
   'maximumPacketSize',
 ];
 
-export const PINGRESP: Uint8Array = Uint8Array.of(FIRST_BYTE.pingresp, 0);
+export const PINGRESP: Uint8Array = Uint8Array.of(MQTT_PACKET_FIRST_BYTE.pingresp, 0);
 
 /** A PUBLISH without its packet id, so that many receivers can share it. */
 export interface PublishTemplate {
@@ -38,7 +38,10 @@ export interface PublishTemplate {
 }
 
 /** Caches each message's encoded PUBLISH packets, indexed by MQTT version and packet flags. */
-const templates = new WeakMap<MqttMessage, (PublishTemplate & Pick<Delivery, 'expirySeconds'>)[]>();
+const templates = new WeakMap<
+  MqttMessage,
+  (PublishTemplate & Pick<MqttDelivery, 'expirySeconds'>)[]
+>();
 
 /**
  * Encodes packets for one client, within the version and limits of its CONNECT. An empty result
@@ -51,45 +54,48 @@ export class PacketEncoder {
 
   constructor(
     version: MqttVersion,
-    { maximumPacketSize = 2 ** 28, wantsProblems = true }: Properties = {},
+    { maximumPacketSize = 2 ** 28, wantsProblems = true }: MqttPacketProperties = {},
   ) {
     this.version = version;
     this.#bytesMax = maximumPacketSize;
     this.#wantsProblems = wantsProblems;
   }
 
-  accept(isResumed: boolean, properties: Properties): Uint8Array {
+  accept(isResumed: boolean, properties: MqttPacketProperties): Uint8Array {
     const told = this.#block(propertyParts(properties, OF_CONNACK));
     const isPresent = isResumed && this.version !== '3.1';
-    return packet(FIRST_BYTE.connack, [[Number(isPresent), REASON_CODES.success], ...told]);
+    return packet(MQTT_PACKET_FIRST_BYTE.connack, [
+      [Number(isPresent), MQTT_REASON_CODES.success],
+      ...told,
+    ]);
   }
 
   /** Encodes a CONNACK that refuses the client. Empty if its version has no code for `reason`. */
-  refuse(reason: Reason, why: string): Uint8Array {
-    const code = (this.version === '5' ? REASON_CODES : CONNACK_RETURN_CODES)[reason];
+  refuse(reason: MqttReasonName, why: string): Uint8Array {
+    const code = (this.version === '5' ? MQTT_REASON_CODES : CONNACK_RETURN_CODES)[reason];
     return code === undefined
       ? NOTHING
-      : this.#withReasonString(FIRST_BYTE.connack, [0, code], why);
+      : this.#withReasonString(MQTT_PACKET_FIRST_BYTE.connack, [0, code], why);
   }
 
-  disconnect(reason: Reason, why: string): Uint8Array {
-    const code = REASON_CODES[reason === 'unavailable' ? 'busy' : reason];
+  disconnect(reason: MqttReasonName, why: string): Uint8Array {
+    const code = MQTT_REASON_CODES[reason === 'unavailable' ? 'busy' : reason];
     return this.version === '5'
-      ? this.#withReasonString(FIRST_BYTE.disconnect, [code], why)
+      ? this.#withReasonString(MQTT_PACKET_FIRST_BYTE.disconnect, [code], why)
       : NOTHING;
   }
 
   acknowledge(
     kind: 'puback' | 'pubrec' | 'pubrel' | 'pubcomp',
     packetId: number,
-    reason: Reason = 'success',
+    reason: MqttReasonName = 'success',
     why?: string,
   ): Uint8Array {
     if (reason === 'success' || this.version !== '5')
-      return Uint8Array.of(FIRST_BYTE[kind], 2, packetId >> 8, packetId);
+      return Uint8Array.of(MQTT_PACKET_FIRST_BYTE[kind], 2, packetId >> 8, packetId);
     return this.#withReasonString(
-      FIRST_BYTE[kind],
-      [...uint16(packetId), REASON_CODES[reason]],
+      MQTT_PACKET_FIRST_BYTE[kind],
+      [...uint16(packetId), MQTT_REASON_CODES[reason]],
       this.#wantsProblems ? why : undefined,
     );
   }
@@ -102,9 +108,9 @@ export class PacketEncoder {
     why?: string,
   ): Uint8Array {
     const old =
-      kind === 'suback' ? codes.map((code) => Math.min(code, REASON_CODES.unspecified)) : [];
+      kind === 'suback' ? codes.map((code) => Math.min(code, MQTT_REASON_CODES.unspecified)) : [];
     return this.#withReasonString(
-      FIRST_BYTE[kind],
+      MQTT_PACKET_FIRST_BYTE[kind],
       uint16(packetId),
       this.#wantsProblems ? why : undefined,
       this.version === '5' ? codes : old,
@@ -112,7 +118,7 @@ export class PacketEncoder {
   }
 
   /** Encodes a PUBLISH, or returns undefined if it is too large for this client. */
-  publish(delivery: Delivery): PublishTemplate | undefined {
+  publish(delivery: MqttDelivery): PublishTemplate | undefined {
     const { message, qos, retain, isDuplicate, expirySeconds, identifiers } = delivery;
     const flags = (isDuplicate ? 8 : 0) | (qos << 1) | (retain ? 1 : 0);
     const variant = 2 * flags + (this.version === '5' ? 1 : 0);
@@ -126,7 +132,7 @@ export class PacketEncoder {
       const [copied, tail] =
         payload.length > COPIED_BYTES_MAX ? [NOTHING, payload] : [payload, NOTHING];
       const rest = [qos === 0 ? [] : uint16(0), ...this.#block(deliveryParts(delivery)), copied];
-      const head = packet(FIRST_BYTE.publish | flags, [...name, ...rest], tail.length);
+      const head = packet(MQTT_PACKET_FIRST_BYTE.publish | flags, [...name, ...rest], tail.length);
       template = known[variant] = { head, idAt: head.length - lengthOf(rest), tail, expirySeconds };
       if (isCommon) templates.set(message, known);
     }
@@ -162,28 +168,32 @@ type Part = ArrayLike<number>;
  * Encodes the properties of a PUBLISH. Records written through other protocols can have any
  * headers; those that MQTT cannot carry are left out.
  */
-function deliveryParts({ message, expirySeconds, identifiers }: Delivery): Part[] {
+function deliveryParts({ message, expirySeconds, identifiers }: MqttDelivery): Part[] {
   const { isUtf8, contentType, correlationData, userProperties = [] } = message;
   const responseTopic = isMqttName(message.responseTopic ?? '') ? message.responseTopic : undefined;
   const parts = propertyParts(
     { isUtf8, expirySeconds, contentType, responseTopic, correlationData },
-    MESSAGE_PROPERTIES,
+    MQTT_MESSAGE_PROPERTIES,
   );
   for (const subscriptionId of identifiers)
     parts.push(...propertyParts({ subscriptionId }, ['subscriptionId']));
   for (const pair of userProperties) {
     const [name, value] = pair.map(sized);
-    if (name !== undefined && value !== undefined) parts.push([USER_PROPERTY], ...name, ...value);
+    if (name !== undefined && value !== undefined)
+      parts.push([MQTT_USER_PROPERTY_ID], ...name, ...value);
   }
   return parts;
 }
 
-function propertyParts(properties: Properties, names: readonly PropertyName[]): Part[] {
+function propertyParts(
+  properties: MqttPacketProperties,
+  names: readonly MqttPropertyName[],
+): Part[] {
   const parts: Part[] = [];
   for (const name of names) {
     const value = properties[name];
     if (value === undefined) continue;
-    const [id, type] = PROPERTIES[name];
+    const [id, type] = MQTT_PROPERTIES[name];
     const isSized = typeof value === 'string' || typeof value === 'object';
     const field = isSized ? sized(value) : [integer(type, Number(value))];
     if (field !== undefined) parts.push([id], ...field);
@@ -200,7 +210,7 @@ function integer(type: string, value: number): number[] {
 function sized(value: string | Uint8Array): Part[] | undefined {
   const bytes =
     typeof value === 'string'
-      ? Buffer.from(value.replaceAll(DISALLOWED_CHARACTERS, '\ufffd'))
+      ? Buffer.from(value.replaceAll(MQTT_DISALLOWED_CHARACTERS, '\ufffd'))
       : value;
   return bytes.length > FIELD_BYTES_MAX ? undefined : [uint16(bytes.length), bytes];
 }

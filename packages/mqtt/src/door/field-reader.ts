@@ -1,16 +1,16 @@
 import { isUtf8, type Buffer } from 'node:buffer';
-import { Refusal } from './reasons.ts';
-import { DISALLOWED_CHARACTERS, PROPERTIES, USER_PROPERTY } from './wire.ts';
-import type { Properties, PropertyName } from './wire.ts';
+import { MqttRefusalError } from './reasons.ts';
+import { MQTT_DISALLOWED_CHARACTERS, MQTT_PROPERTIES, MQTT_USER_PROPERTY_ID } from './wire.ts';
+import type { MqttPacketProperties, MqttPropertyName } from './wire.ts';
 
 /** Limit for user properties in one packet. Each takes far more memory than its encoded bytes. */
 const ITEMS_MAX = 1000;
 
-export const malformedPacketError = (what: string): Refusal =>
-  new Refusal('malformedPacket', `malformed packet: ${what}`);
+export const malformedPacketError = (what: string): MqttRefusalError =>
+  new MqttRefusalError('malformedPacket', `malformed packet: ${what}`);
 
 /** Reads the fields of one packet. All methods throw a Refusal for invalid input. */
-export class FieldReader {
+export class MqttFieldReader {
   readonly #bytes: Buffer;
   #at = 0;
 
@@ -36,7 +36,8 @@ export class FieldReader {
 
   flag(): boolean {
     const value = this.uint8();
-    if (value > 1) throw new Refusal('protocolError', `a property must be 0 or 1, not ${value}`);
+    if (value > 1)
+      throw new MqttRefusalError('protocolError', `a property must be 0 or 1, not ${value}`);
     return value === 1;
   }
 
@@ -69,7 +70,7 @@ export class FieldReader {
   /** Reads a string that other clients may get, refusing control characters and non-characters. */
   plainText(): string {
     const text = this.text();
-    if (text.search(DISALLOWED_CHARACTERS) >= 0)
+    if (text.search(MQTT_DISALLOWED_CHARACTERS) >= 0)
       throw malformedPacketError('a text has a control character or a non-character');
     return text;
   }
@@ -80,22 +81,26 @@ export class FieldReader {
   }
 
   /** Reads an MQTT 5 property block. Only user properties and those in `allowed` are accepted. */
-  properties(allowed: readonly PropertyName[]): Properties {
+  properties(allowed: readonly MqttPropertyName[]): MqttPacketProperties {
     const end = this.varint() + this.#at;
     const found: Record<string, unknown> = {};
     const pairs: [string, string][] = [];
     while (this.#at < end) {
       const id = this.uint8();
-      if (id === USER_PROPERTY) {
+      if (id === MQTT_USER_PROPERTY_ID) {
         if (pairs.push([this.plainText(), this.plainText()]) > ITEMS_MAX)
-          throw new Refusal('quotaExceeded', `a packet may have ${ITEMS_MAX} user properties`);
+          throw new MqttRefusalError(
+            'quotaExceeded',
+            `a packet may have ${ITEMS_MAX} user properties`,
+          );
         found['userProperties'] = pairs;
         continue;
       }
-      const name = allowed.find((one) => PROPERTIES[one][0] === id);
+      const name = allowed.find((one) => MQTT_PROPERTIES[one][0] === id);
       if (name === undefined) throw malformedPacketError(`property ${id} is not allowed here`);
-      if (name in found) throw new Refusal('protocolError', `property ${id} is there twice`);
-      found[name] = this[PROPERTIES[name][1]]();
+      if (name in found)
+        throw new MqttRefusalError('protocolError', `property ${id} is there twice`);
+      found[name] = this[MQTT_PROPERTIES[name][1]]();
     }
     if (this.#at > end) throw malformedPacketError('the properties are longer than announced');
     return found;

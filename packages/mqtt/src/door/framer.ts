@@ -5,8 +5,8 @@
 import { Buffer } from 'node:buffer';
 import type { ProtocolMatcher } from '@relevo/base/ports';
 import { malformedPacketError } from './field-reader.ts';
-import { Refusal } from './reasons.ts';
-import { FIRST_BYTE } from './wire.ts';
+import { MqttRefusalError } from './reasons.ts';
+import { MQTT_PACKET_FIRST_BYTE } from './wire.ts';
 
 const EMPTY = Buffer.alloc(0);
 const LENGTH_BYTES_MAX = 4;
@@ -15,7 +15,8 @@ const LENGTH_BYTES_MAX = 4;
  * Recognizes an MQTT connection by the first byte of CONNECT. A Kafka connection does not start
  * with that byte, which would announce a first request of 256 MiB.
  */
-export const startsWithConnect: ProtocolMatcher = ([first]) => first === FIRST_BYTE.connect;
+export const startsWithMqttConnect: ProtocolMatcher = ([first]) =>
+  first === MQTT_PACKET_FIRST_BYTE.connect;
 
 export class PacketFramer {
   /** The received bytes. Those before `#start` belong to earlier packets, and never change. */
@@ -52,7 +53,7 @@ export class PacketFramer {
     const size = this.#size();
     if (size === undefined) return undefined;
     if (size > bytesMax)
-      throw new Refusal(
+      throw new MqttRefusalError(
         'packetTooLarge',
         `a packet has ${size} bytes, and the limit is ${bytesMax}`,
       );

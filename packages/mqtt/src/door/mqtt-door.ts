@@ -8,13 +8,13 @@ import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
-import { MqttConnection, TIMEOUT_CHECK_INTERVAL_MS } from './connection.ts';
+import { MqttConnection, MQTT_TIMEOUT_CHECK_INTERVAL_MS } from './connection.ts';
 import type { MqttConnectionDeps } from './connection.ts';
 import { MqttMetrics } from './door-metrics.ts';
-import { startsWithConnect } from './framer.ts';
-import { RequestBudget } from './request-budget.ts';
-import { originRefusal } from './sites.ts';
-import { UnreadBuffers } from './unread-buffers.ts';
+import { startsWithMqttConnect } from './framer.ts';
+import { MqttRequestBudget } from './request-budget.ts';
+import { webSocketOriginRefusal } from './sites.ts';
+import { UnreadSocketBuffers } from './unread-buffers.ts';
 
 /** How long open requests may take when the broker stops. Clients then have as long to close their side. */
 const GRACE_MS = 500;
@@ -37,14 +37,14 @@ export class MqttDoor implements NodeComponent {
   readonly #deps: MqttDoorDeps;
   readonly #listeners: Listener[] = [];
   readonly #connections = new Set<MqttConnection>();
-  readonly #budget: RequestBudget;
+  readonly #budget: MqttRequestBudget;
   #review: TimerHandle | undefined;
   #isStopping = false;
 
   constructor(config: NodeConfig, deps: MqttDoorDeps) {
     this.#config = config;
     this.#deps = deps;
-    this.#budget = new RequestBudget(deps.produces);
+    this.#budget = new MqttRequestBudget(deps.produces);
   }
 
   async start(): Promise<void> {
@@ -53,7 +53,7 @@ export class MqttDoor implements NodeComponent {
     const shared = {
       config,
       budget: this.#budget,
-      unread: new UnreadBuffers(this.#deps.fetchBudget.responses),
+      unread: new UnreadSocketBuffers(this.#deps.fetchBudget.responses),
       unhandled: new PartialRequestBudget(),
       counters: new MqttMetrics(metrics, () => this.#connections.size),
       isStopping: () => this.#isStopping,
@@ -69,7 +69,7 @@ export class MqttDoor implements NodeComponent {
       const opened = await sockets.listen(
         address,
         accept,
-        startsWithConnect,
+        startsWithMqttConnect,
         this.#webSocket(security),
       );
       this.#listeners.push(opened);
@@ -96,7 +96,7 @@ export class MqttDoor implements NodeComponent {
   }
 
   #webSocket(security: ListenerSecurity): WebSocketOptions {
-    const refusalOf = originRefusal(this.#config, security);
+    const refusalOf = webSocketOriginRefusal(this.#config, security);
     return {
       subprotocols: ['mqtt', 'mqttv3.1'],
       messageBytesMax: JOINED_BYTES_MAX,
@@ -110,7 +110,7 @@ export class MqttDoor implements NodeComponent {
   }
 
   #reviewLater(): void {
-    this.#review = this.#deps.timers.after(TIMEOUT_CHECK_INTERVAL_MS, () => {
+    this.#review = this.#deps.timers.after(MQTT_TIMEOUT_CHECK_INTERVAL_MS, () => {
       for (const connection of this.#connections)
         if (!connection.review()) this.#connections.delete(connection);
       this.#reviewLater();

@@ -10,7 +10,7 @@ import type { Qos } from '@relevo/node/peers/calls/mqtt';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ClientQuotas } from '@relevo/services/security/quotas';
 import type {
-  Delivery,
+  MqttDelivery,
   DeviceConnection,
   DeviceSession,
   DisconnectOptions,
@@ -24,16 +24,16 @@ import type { MqttMetrics } from './door-metrics.ts';
 import { PINGRESP } from './encode.ts';
 import type { PacketEncoder } from './encode.ts';
 import type { PacketWriter } from './packet-writer.ts';
-import { REASON_CODES, Refusal, reasonForError } from './reasons.ts';
-import type { Reason } from './reasons.ts';
-import type { RequestBudget, BudgetedConnection } from './request-budget.ts';
+import { MQTT_REASON_CODES, MqttRefusalError, mqttReasonForError } from './reasons.ts';
+import type { MqttReasonName } from './reasons.ts';
+import type { MqttRequestBudget, RequestLimitedConnection } from './request-budget.ts';
 import { TopicAliases } from './topic-aliases.ts';
-import { DUP_FLAG, FIRST_BYTE, isPublish } from './wire.ts';
+import { DUP_FLAG, MQTT_PACKET_FIRST_BYTE, isPublishPacket } from './wire.ts';
 
 const OTHER_REQUESTS: readonly number[] = [
-  FIRST_BYTE.pubrel,
-  FIRST_BYTE.subscribe,
-  FIRST_BYTE.unsubscribe,
+  MQTT_PACKET_FIRST_BYTE.pubrel,
+  MQTT_PACKET_FIRST_BYTE.subscribe,
+  MQTT_PACKET_FIRST_BYTE.unsubscribe,
 ];
 
 type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
@@ -42,14 +42,14 @@ export interface MqttPacketHandlerDeps {
   readonly config: MqttConfig;
   readonly timers: Timers;
   readonly quotas: ClientQuotas;
-  readonly budget: RequestBudget;
+  readonly budget: MqttRequestBudget;
   readonly counters: MqttMetrics;
   readonly traffic: MqttTraffic;
 }
 
 export interface MqttPacketHandlerOptions {
-  readonly connection: BudgetedConnection & {
-    refuse(reason: Reason, why: string): void;
+  readonly connection: RequestLimitedConnection & {
+    refuse(reason: MqttReasonName, why: string): void;
     leave(farewell: DisconnectOptions): void;
     catchUp(): void;
   };
@@ -78,7 +78,7 @@ export class MqttPacketHandler implements DeviceConnection {
 
   /** Whether quotas and request limits allow handling this packet now. If not, the connection is resumed later. */
   admits(firstByte: number): boolean {
-    const isMessage = isPublish(firstByte);
+    const isMessage = isPublishPacket(firstByte);
     if (isMessage && this.#throttles.producer_byte_rate !== undefined) return false;
     const isRequest = isMessage || OTHER_REQUESTS.includes(firstByte & ~DUP_FLAG);
     return !isRequest || this.#deps.budget.admits(this.#options.connection);
@@ -112,7 +112,7 @@ export class MqttPacketHandler implements DeviceConnection {
           packet.filters,
           this.#request(bytes.length, (existed) => {
             const codes = existed.map(
-              (did) => REASON_CODES[did ? 'success' : 'noSubscriptionExisted'],
+              (did) => MQTT_REASON_CODES[did ? 'success' : 'noSubscriptionExisted'],
             );
             return encoder.answerFilters('unsuback', packet.packetId, codes);
           }),
@@ -128,7 +128,7 @@ export class MqttPacketHandler implements DeviceConnection {
     return this.#options.outbound.hasRoom && this.#throttles.consumer_byte_rate === undefined;
   }
 
-  deliver(delivery: Delivery): boolean {
+  deliver(delivery: MqttDelivery): boolean {
     const template = this.#options.encoder.publish(delivery);
     if (template === undefined) {
       this.#deps.counters.oversized.add(1);
@@ -190,7 +190,7 @@ export class MqttPacketHandler implements DeviceConnection {
         return encoder.acknowledge(kind, packetId, this.#counted(refusal), refusal.message);
       // Close the connection: with QoS 0 or before MQTT 5, no packet can report a refused PUBLISH,
       // and silence would look like success.
-      connection.refuse(reasonForError(refusal), `a message was refused: ${refusal.message}`);
+      connection.refuse(mqttReasonForError(refusal), `a message was refused: ${refusal.message}`);
       return undefined;
     };
     session.publish(message, packetId, this.#request(bytes, answer));
@@ -198,7 +198,7 @@ export class MqttPacketHandler implements DeviceConnection {
 
   #suback(packetId: number, granted: readonly (Qos | ApiError)[]): Uint8Array {
     const codes = granted.map((one) =>
-      typeof one === 'number' ? one : REASON_CODES[this.#counted(one)],
+      typeof one === 'number' ? one : MQTT_REASON_CODES[this.#counted(one)],
     );
     const why = granted.find((one) => typeof one !== 'number')?.message;
     return this.#options.encoder.answerFilters('suback', packetId, codes, why);
@@ -206,11 +206,11 @@ export class MqttPacketHandler implements DeviceConnection {
 
   #disconnect(code: number, asked: number | undefined): void {
     if ((asked ?? 0) > 0 && !this.#options.isPersistent)
-      throw new Refusal(
+      throw new MqttRefusalError(
         'protocolError',
         'DISCONNECT cannot set a session expiry if that of CONNECT was 0',
       );
-    const sendsWill = code !== REASON_CODES.success;
+    const sendsWill = code !== MQTT_REASON_CODES.success;
     this.#options.connection.leave({
       reason: sendsWill ? `disconnected with reason code 0x${code.toString(16)}` : 'disconnected',
       sendsWill,
@@ -220,7 +220,7 @@ export class MqttPacketHandler implements DeviceConnection {
   }
 
   /**
-   * Counts a request towards the limits on unanswered requests (`RequestBudget`). The returned
+   * Counts a request towards the limits on unanswered requests (`MqttRequestBudget`). The returned
    * function sends the response, and stops counting the request.
    */
   #request<Result>(
@@ -236,8 +236,8 @@ export class MqttPacketHandler implements DeviceConnection {
     };
   }
 
-  #counted(refusal: ApiError): Reason {
-    const reason = reasonForError(refusal);
+  #counted(refusal: ApiError): MqttReasonName {
+    const reason = mqttReasonForError(refusal);
     this.#deps.counters.errors(reason).add(1);
     return reason;
   }

@@ -6,8 +6,8 @@ import type { BufferingClient } from '@relevo/base/partial-request-budget';
 import type { Socket, Timers } from '@relevo/base/ports';
 import type { MqttTraffic } from '../services/sys-topics.ts';
 import type { PublishTemplate } from './encode.ts';
-import type { UnreadBuffers } from './unread-buffers.ts';
-import { WriteBatch } from './write-batch.ts';
+import type { UnreadSocketBuffers } from './unread-buffers.ts';
+import { SocketWriteBatch } from './write-batch.ts';
 
 /**
  * At this size, queued packets are written at once instead of at the end of the event loop turn.
@@ -17,7 +17,7 @@ const UNREAD_ANSWERS_MAX = 4096;
 
 export interface PacketWriterDeps {
   readonly timers: Timers;
-  readonly unread: UnreadBuffers;
+  readonly unread: UnreadSocketBuffers;
   readonly traffic: MqttTraffic;
 }
 
@@ -29,7 +29,7 @@ export class PacketWriter {
   readonly #socket: Socket;
   readonly #events: PacketWriterEvents;
   readonly #deps: PacketWriterDeps;
-  #batch: WriteBatch | undefined;
+  #batch: SocketWriteBatch | undefined;
   #state: 'flowing' | 'blocked' | 'ended' = 'flowing';
   #unreadAnswers = 0;
 
@@ -85,9 +85,9 @@ export class PacketWriter {
     this.drained();
   }
 
-  #current(): WriteBatch {
+  #current(): SocketWriteBatch {
     if (this.#batch === undefined) this.#deps.timers.soon(() => this.#flush());
-    return (this.#batch ??= new WriteBatch());
+    return (this.#batch ??= new SocketWriteBatch());
   }
 
   #flush(): void {

@@ -2,7 +2,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 
-export const REASON_CODES = {
+export const MQTT_REASON_CODES = {
   success: 0x00,
   noSubscriptionExisted: 0x11,
   unspecified: 0x80,
@@ -27,27 +27,31 @@ export const REASON_CODES = {
   payloadInvalid: 0x99,
 } as const;
 
-export type Reason = keyof typeof REASON_CODES;
+export type MqttReasonName = keyof typeof MQTT_REASON_CODES;
 
 /**
  * Temporary reasons, for which a CONNECT is refused by closing without a CONNACK. MQTT.js and
  * Mosquitto's clients would take a CONNACK as final, and never connect again.
  */
-export const TRANSIENT_REASONS: readonly Reason[] = ['unavailable', 'busy', 'shuttingDown'];
+export const TRANSIENT_MQTT_REASONS: readonly MqttReasonName[] = [
+  'unavailable',
+  'busy',
+  'shuttingDown',
+];
 
 /** An error that ends an MQTT connection. An MQTT 5 client is told the reason and the message. */
-export class Refusal extends Error {
+export class MqttRefusalError extends Error {
   override readonly name = 'Refusal';
-  readonly reason: Reason;
+  readonly reason: MqttReasonName;
 
-  constructor(reason: Reason, message: string) {
+  constructor(reason: MqttReasonName, message: string) {
     super(message);
     this.reason = reason;
   }
 }
 
 /** Maps a service's error to the MQTT 5 reason code that reports it, in any kind of response. */
-export function reasonForError({ code }: ApiError): Reason {
+export function mqttReasonForError({ code }: ApiError): MqttReasonName {
   if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED')
     return 'notAuthorized';
   if (code === 'INVALID_RECORD') return 'payloadInvalid';
@@ -55,7 +59,7 @@ export function reasonForError({ code }: ApiError): Reason {
 }
 
 /** The return codes of CONNACK in MQTT 3.1.1. For other reasons, the connection is closed without one. */
-export const CONNACK_RETURN_CODES: Readonly<Partial<Record<Reason, number>>> = {
+export const CONNACK_RETURN_CODES: Readonly<Partial<Record<MqttReasonName, number>>> = {
   success: 0,
   unsupportedVersion: 1,
   clientIdInvalid: 2,

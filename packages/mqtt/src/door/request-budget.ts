@@ -3,11 +3,11 @@
  * applies back-pressure to producers (`ProducerBackpressure`), the byte limit per connection is lower.
  */
 import { LIGHT_PRODUCER_BYTES_MAX } from '@relevo/services/core/producer-backpressure';
-import type { ProducerPool } from '@relevo/services/core/producer-backpressure';
+import type { BackpressureWriteGroup } from '@relevo/services/core/producer-backpressure';
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 
 /** Limit for one connection's unanswered requests. Clients are told it as the Receive Maximum. */
-export const REQUESTS_MAX = 1024;
+export const MQTT_UNANSWERED_REQUESTS_MAX = 1024;
 const CONNECTION_BYTES_MAX = 4 * 1024 * 1024;
 const BYTES_MAX = 64 * 1024 * 1024;
 /** The memory that is counted for each request in addition to its packet's bytes. */
@@ -15,16 +15,16 @@ const OVERHEAD_BYTES = 1024;
 
 const heavyPart = (bytes: number): number => Math.max(0, bytes - LIGHT_PRODUCER_BYTES_MAX);
 
-export interface BudgetedConnection {
+export interface RequestLimitedConnection {
   /** Called when the limits on unanswered requests may allow another, so the connection retries. */
   wake(): void;
 }
 
-export class RequestBudget {
-  readonly #open = new Map<BudgetedConnection, { count: number; bytes: number }>();
+export class MqttRequestBudget {
+  readonly #open = new Map<RequestLimitedConnection, { count: number; bytes: number }>();
   /** Connections that wait for room under the limit for all connections, longest waiting first. */
-  readonly #waiting = new Set<BudgetedConnection>();
-  readonly #heavy: ProducerPool;
+  readonly #waiting = new Set<RequestLimitedConnection>();
+  readonly #heavy: BackpressureWriteGroup;
   #bytes = 0;
 
   constructor(produces: Pick<ProduceRequestHandler, 'pool'>) {
@@ -37,14 +37,17 @@ export class RequestBudget {
     return this.#open.size === 0;
   }
 
-  has(requester: BudgetedConnection): boolean {
+  has(requester: RequestLimitedConnection): boolean {
     return this.#open.has(requester);
   }
 
   /** Whether an MQTT connection may start another request. If not, `requester.wake` is called when it should retry. */
-  admits(requester: BudgetedConnection): boolean {
+  admits(requester: RequestLimitedConnection): boolean {
     const own = this.#open.get(requester);
-    if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX))
+    if (
+      own !== undefined &&
+      (own.count >= MQTT_UNANSWERED_REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX)
+    )
       return false;
     if (this.#heavy.isHeld && heavyPart(own?.bytes ?? 0) > 0) return false;
     if (this.#bytes < BYTES_MAX) return true;
@@ -52,14 +55,14 @@ export class RequestBudget {
     return false;
   }
 
-  take(requester: BudgetedConnection, bytes: number): void {
+  take(requester: RequestLimitedConnection, bytes: number): void {
     const own = this.#open.get(requester) ?? { count: 0, bytes: 0 };
     if (own.count++ === 0) this.#open.set(requester, own);
     this.#count(own, bytes + OVERHEAD_BYTES);
     this.#bytes += bytes + OVERHEAD_BYTES;
   }
 
-  give(requester: BudgetedConnection, bytes: number): void {
+  give(requester: RequestLimitedConnection, bytes: number): void {
     const own = this.#open.get(requester);
     if (own === undefined) return;
     if (--own.count === 0) this.#open.delete(requester);
@@ -69,7 +72,7 @@ export class RequestBudget {
   }
 
   /** Frees the budget held by a connection whose open requests will never be answered. */
-  forget(requester: BudgetedConnection): void {
+  forget(requester: RequestLimitedConnection): void {
     const bytes = this.#open.get(requester)?.bytes ?? 0;
     this.#heavy.add(-heavyPart(bytes));
     this.#free(bytes);

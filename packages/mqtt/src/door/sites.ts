@@ -11,7 +11,7 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 const LOOPBACK: readonly string[] = ['localhost', '127.0.0.1', '[::1]'];
 const IP_ADDRESS = /^([\d.]+|\[.*\])$/;
 
-export function originRefusal(
+export function webSocketOriginRefusal(
   config: NodeConfig,
   { hasTls, isLoginOptional }: ListenerSecurity,
 ): WebSocketOptions['refusal'] {

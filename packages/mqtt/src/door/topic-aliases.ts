@@ -1,7 +1,7 @@
 import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
-import { Refusal } from './reasons.ts';
+import { MqttRefusalError } from './reasons.ts';
 
-export const ALIASES_MAX = 64;
+export const MQTT_TOPIC_ALIASES_MAX = 64;
 /** Limit for the total length of the topic names behind one connection's aliases. */
 const CHARACTERS_MAX = 64 * 1024;
 
@@ -14,19 +14,22 @@ export class TopicAliases {
    * Refusal if the alias is invalid or unknown, or the names are too long in total.
    */
   resolve(alias: number, message: MqttMessage): MqttMessage {
-    if (alias === 0 || alias > ALIASES_MAX)
-      throw new Refusal('aliasInvalid', `a topic alias must be 1 to ${ALIASES_MAX}, not ${alias}`);
+    if (alias === 0 || alias > MQTT_TOPIC_ALIASES_MAX)
+      throw new MqttRefusalError(
+        'aliasInvalid',
+        `a topic alias must be 1 to ${MQTT_TOPIC_ALIASES_MAX}, not ${alias}`,
+      );
     const name = this.#names.get(alias);
     if (message.name === '') {
       if (name !== undefined) return { ...message, name };
-      throw new Refusal(
+      throw new MqttRefusalError(
         'protocolError',
         `topic alias ${alias} is not set on this connection: send it with a name first`,
       );
     }
     this.#characters += message.name.length - (name?.length ?? 0);
     if (this.#characters > CHARACTERS_MAX)
-      throw new Refusal(
+      throw new MqttRefusalError(
         'quotaExceeded',
         `the names of all topic aliases may have ${CHARACTERS_MAX} characters`,
       );

@@ -5,7 +5,7 @@
 import type { BufferingClient } from '@relevo/base/partial-request-budget';
 import type { MemoryReservation, MemoryPool } from '@relevo/services/core/memory-pool';
 
-export class UnreadBuffers {
+export class UnreadSocketBuffers {
   readonly #pool: MemoryPool;
   readonly #parts = new Map<
     Uint8Array,

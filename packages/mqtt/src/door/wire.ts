@@ -6,12 +6,12 @@
  *     text       = length:16 UTF-8
  *     varint     = up to four groups of seven bits, the lowest first
  */
-import type { ConnectRequest } from '../services/device.ts';
+import type { MqttConnectRequest } from '../services/device.ts';
 
-export type MqttVersion = ConnectRequest['version'];
+export type MqttVersion = MqttConnectRequest['version'];
 
 /** The first byte of each packet type: its type and flags. Only the flags of PUBLISH vary. */
-export const FIRST_BYTE = {
+export const MQTT_PACKET_FIRST_BYTE = {
   connect: 0x10,
   connack: 0x20,
   publish: 0x30,
@@ -31,17 +31,21 @@ export const FIRST_BYTE = {
 /** The flag of a repeated PUBLISH. MQTT 3.1 also sets it in PUBREL, SUBSCRIBE and UNSUBSCRIBE. */
 export const DUP_FLAG = 0x08;
 
-export const isPublish = (firstByte: number): boolean => (firstByte & 0xf0) === FIRST_BYTE.publish;
+export const isPublishPacket = (firstByte: number): boolean =>
+  (firstByte & 0xf0) === MQTT_PACKET_FIRST_BYTE.publish;
 
 const REQUEST_NAMES = new Map(
-  Object.entries(FIRST_BYTE).map(([name, byte]) => [byte >> 4, `MQTT ${name.toUpperCase()}`]),
+  Object.entries(MQTT_PACKET_FIRST_BYTE).map(([name, byte]) => [
+    byte >> 4,
+    `MQTT ${name.toUpperCase()}`,
+  ]),
 );
 
 /** Returns the name of a packet's type, for reports on which requests use the event loop's time. */
 export const packetTypeName = (firstByte: number): string =>
   REQUEST_NAMES.get(firstByte >> 4) ?? 'MQTT';
 
-export const PROPERTIES = {
+export const MQTT_PROPERTIES = {
   isUtf8: [0x01, 'flag'],
   expirySeconds: [0x02, 'uint32'],
   contentType: [0x03, 'plainText'],
@@ -62,9 +66,9 @@ export const PROPERTIES = {
   topicAlias: [0x23, 'uint16'],
   maximumPacketSize: [0x27, 'uint32'],
 } as const;
-export const USER_PROPERTY = 0x26;
+export const MQTT_USER_PROPERTY_ID = 0x26;
 
-export type PropertyName = keyof typeof PROPERTIES;
+export type MqttPropertyName = keyof typeof MQTT_PROPERTIES;
 
 interface Values {
   flag: boolean;
@@ -76,12 +80,12 @@ interface Values {
   binary: Uint8Array;
 }
 
-export type Properties = {
-  readonly [Name in PropertyName]?: Values[(typeof PROPERTIES)[Name][1]] | undefined;
+export type MqttPacketProperties = {
+  readonly [Name in MqttPropertyName]?: Values[(typeof MQTT_PROPERTIES)[Name][1]] | undefined;
 } & { readonly userProperties?: readonly (readonly [string, string])[] | undefined };
 
 /** The MQTT 5 properties that are passed on with a message from publisher to subscriber. */
-export const MESSAGE_PROPERTIES: readonly PropertyName[] = [
+export const MQTT_MESSAGE_PROPERTIES: readonly MqttPropertyName[] = [
   'isUtf8',
   'expirySeconds',
   'contentType',
@@ -93,4 +97,4 @@ export const MESSAGE_PROPERTIES: readonly PropertyName[] = [
  * Matches control characters and non-characters. A client may disconnect when it receives one, so a
  * single message could lock a subscriber out (MQTT 5, section 5.4.9).
  */
-export const DISALLOWED_CHARACTERS: RegExp = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;
+export const MQTT_DISALLOWED_CHARACTERS: RegExp = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;

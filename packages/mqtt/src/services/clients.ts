@@ -1,8 +1,12 @@
 /** Lets operators inspect MQTT clients and delete their sessions, through any broker. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
-import type { SessionCalls, StoredClient } from '@relevo/coordination/mqtt/session-calls';
+import {
+  METADATA_VERSION,
+  USER_OWNERSHIP_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
+import type { MqttSessionCalls, StoredMqttClient } from '@relevo/coordination/mqtt/session-calls';
 import { MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import type {
   MqttClient,
@@ -13,11 +17,11 @@ import type {
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MqttConnectionRegistry, MqttConnectionRegistryDeps } from './connections.ts';
-import { partitionByKey } from './mqtt-topic-logs.ts';
-import type { Partition } from './mqtt-topic-logs.ts';
-import { callCoordinator } from './session-store.ts';
+import { findPartitionByPartitionKey } from './mqtt-topic-logs.ts';
+import type { MqttLogPartition } from './mqtt-topic-logs.ts';
+import { callMqttSessionCoordinator } from './session-store.ts';
 
 const INSPECT_MS = 3_000;
 
@@ -40,7 +44,7 @@ export class MqttClientAdmin {
         'INVALID_REQUEST',
         `the limit must be 1 to ${MQTT_PAGE_MAX}, not ${limit}`,
       );
-    const pages = await withRetries(this.#deps, () =>
+    const pages = await withFailoverRetries(this.#deps, () =>
       Promise.all(this.#deps.coordinators.callEach('list', { search, after, limit })),
     );
     return {
@@ -71,7 +75,7 @@ export class MqttClientAdmin {
     const { subscriptions, progress } = (live?.status === 'fulfilled' && live.value) || stored;
     const measured = await Promise.all(
       Object.entries(progress?.positions ?? {}).flatMap(([key, offset]) => {
-        const partition = partitionByKey(image(), key);
+        const partition = findPartitionByPartitionKey(image(), key);
         return partition === undefined ? [] : [this.#measure(partition, offset)];
       }),
     );
@@ -102,8 +106,8 @@ export class MqttClientAdmin {
     const { access, image, freshness } = this.#deps;
     access.check(caller, 'deleteMqttSession', 'cluster');
     await freshness.untilCurrent();
-    if (levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL) {
-      const message = `deleting an MQTT session needs ${METADATA_VERSION} ${OWNERS_LEVEL}: upgrade all nodes first`;
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL) {
+      const message = `deleting an MQTT session needs ${METADATA_VERSION} ${USER_OWNERSHIP_FEATURE_LEVEL}: upgrade all nodes first`;
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
     await access.audited(caller, 'deleteMqttSession', { clientId }, this.#delete(clientId));
@@ -116,14 +120,16 @@ export class MqttClientAdmin {
    */
   async #delete(clientId: string): Promise<void> {
     const { connection } = (await this.#read(clientId)).client;
-    if (await callCoordinator(this.#deps, 'delete', { clientId, connection }, clientId)) return;
+    if (await callMqttSessionCoordinator(this.#deps, 'delete', { clientId, connection }, clientId))
+      return;
     throw new ApiError('COORDINATOR_NOT_AVAILABLE', 'the client has just reconnected: try again');
   }
 
-  async #read(clientId: string): Promise<NonNullable<SessionCalls['read'][1]>> {
+  async #read(clientId: string): Promise<NonNullable<MqttSessionCalls['read'][1]>> {
     const { coordinators } = this.#deps;
     const stored =
-      coordinators.topic && (await callCoordinator(this.#deps, 'read', { clientId }, clientId));
+      coordinators.topic &&
+      (await callMqttSessionCoordinator(this.#deps, 'read', { clientId }, clientId));
     if (!stored) {
       const message = `there is no MQTT client ${JSON.stringify(clientId.slice(0, 200))}: relevo mqtt clients lists them`;
       throw new ApiError('RESOURCE_NOT_FOUND', message);
@@ -139,7 +145,7 @@ export class MqttClientAdmin {
   }
 
   async #measure(
-    { topic, number: partition }: Partition,
+    { topic, number: partition }: MqttLogPartition,
     offset: number,
   ): Promise<{ position: MqttClientDetails['positions'][number]; missed: number }> {
     const found = await Promise.allSettled(
@@ -164,4 +170,4 @@ const shown = ({
   userEpoch: _userEpoch,
   hadPassword: _hadPassword,
   ...client
-}: MqttClient & Partial<StoredClient>): MqttClient => client;
+}: MqttClient & Partial<StoredMqttClient>): MqttClient => client;

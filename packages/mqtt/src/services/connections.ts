@@ -9,26 +9,30 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type {
-  ConnectionId,
-  OfConnection,
-  SessionState,
-  StoredClient,
+  MqttConnectionId,
+  MqttConnectionRef,
+  MqttSessionState,
+  StoredMqttClient,
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
 import { MQTT_IN_FLIGHT_MAX } from '@relevo/node/config/mqtt-config';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { MQTT_INSPECT } from '@relevo/node/peers/calls/mqtt';
+import { MQTT_INSPECT_SESSION_CALL } from '@relevo/node/peers/calls/mqtt';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
-import { userOf } from '@relevo/services/core/caller';
+import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
-import type { ConnectArrival, ConnectRequest, DeviceSession } from './device.ts';
-import { partitionByKey } from './mqtt-topic-logs.ts';
-import { messageToRecord } from './messages.ts';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
+import type { MqttConnectArrival, MqttConnectRequest, DeviceSession } from './device.ts';
+import { findPartitionByPartitionKey } from './mqtt-topic-logs.ts';
+import { mqttMessageToRecord } from './messages.ts';
 import { SessionTakeover } from './session-takeover.ts';
-import { outboxEntry, schemaViolationError, assignPartition } from './publisher.ts';
-import { callCoordinator, supportsSessionEpochs, sessionLostError } from './session-store.ts';
+import { mqttOutboxEntry, schemaViolationError, assignPartition } from './publisher.ts';
+import {
+  callMqttSessionCoordinator,
+  supportsSessionEpochs,
+  sessionLostError,
+} from './session-store.ts';
 import { MqttSession } from './session.ts';
 import type { MqttSessionDeps } from './session.ts';
 import { isSharedSubscription } from './subscriptions.ts';
@@ -62,20 +66,20 @@ export interface MqttConnectionRegistryDeps extends MqttSessionDeps {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export interface OpenSessionRequest extends ConnectRequest {
+export interface OpenSessionRequest extends MqttConnectRequest {
   readonly clientId: string;
   /** When the CONNECT was read from the socket, in monotonic ms. Undefined for the broker's internal sessions. */
   readonly readMs?: number | undefined;
   /**
    * Whether the new connection may take over from the latest connection with the same client id.
    */
-  readonly mayReplace: (previous: StoredClient & { readonly ageMs?: number }) => boolean;
+  readonly mayReplace: (previous: StoredMqttClient & { readonly ageMs?: number }) => boolean;
   /**
    * Called for each other client with an identical will message, which may be the same device under
    * another client id. Return false to refuse this CONNECT, because the other connection may be
    * newer.
    */
-  readonly mayFollow?: (other: StoredClient) => boolean;
+  readonly mayFollow?: (other: StoredMqttClient) => boolean;
 }
 
 interface Slot extends Pick<OpenSessionRequest, 'clientId' | 'readMs'> {
@@ -90,7 +94,7 @@ export class MqttConnectionRegistry {
    * Asks a broker for the present state of a connection's session. The result is undefined if the
    * broker has no such connection.
    */
-  readonly inspect: BrokerCall<ConnectionId, SessionState | undefined>;
+  readonly inspect: BrokerCall<MqttConnectionId, MqttSessionState | undefined>;
   readonly #deps: MqttConnectionRegistryDeps;
   readonly #takeover: SessionTakeover;
   /** The MQTT connections of this broker, by the number that each gets when it is opened. */
@@ -103,10 +107,10 @@ export class MqttConnectionRegistry {
 
   constructor(deps: MqttConnectionRegistryDeps) {
     this.#deps = deps;
-    const find = ({ host, serial }: ConnectionId): Slot | undefined =>
+    const find = ({ host, serial }: MqttConnectionId): Slot | undefined =>
       host === this.#host ? this.#slots.get(serial) : undefined;
     this.#takeover = new SessionTakeover(find, deps);
-    this.inspect = deps.brokerCalls.define(MQTT_INSPECT, async (id) => {
+    this.inspect = deps.brokerCalls.define(MQTT_INSPECT_SESSION_CALL, async (id) => {
       const session = find(id)?.session;
       return session?.isDetached === false
         ? { progress: session.progress, subscriptions: session.subscriptions }
@@ -121,8 +125,8 @@ export class MqttConnectionRegistry {
    */
   async connect(
     caller: Caller,
-    request: ConnectRequest,
-    { readMs, isAbandoned }: ConnectArrival,
+    request: MqttConnectRequest,
+    { readMs, isAbandoned }: MqttConnectArrival,
   ): Promise<DeviceSession> {
     const { clientId } = caller;
     const problem = clientIdProblem(clientId);
@@ -133,7 +137,7 @@ export class MqttConnectionRegistry {
     const lastSerial = this.#lastSerial;
     const isLater = (serial: number): boolean =>
       serial > lastSerial || (this.#slots.get(serial)?.readMs ?? readMs) > readMs;
-    const mayBeNewer = ({ host, serial }: ConnectionId): boolean =>
+    const mayBeNewer = ({ host, serial }: MqttConnectionId): boolean =>
       waitedMs() > PROMPT_MS && (host !== this.#host || isLater(serial));
     // A delayed CONNECT must not replace a newer connection, which the device may have opened after
     // giving up on this CONNECT. Refusing by mistake is harmless, because the device then retries.
@@ -206,16 +210,21 @@ export class MqttConnectionRegistry {
   async #take(
     caller: Caller,
     request: OpenSessionRequest,
-    id: OfConnection,
-  ): Promise<SessionState & { isResumed: boolean; confirmedMs: number; epoch: number }> {
+    id: MqttConnectionRef,
+  ): Promise<MqttSessionState & { isResumed: boolean; confirmedMs: number; epoch: number }> {
     const { clock, nodeId: broker, image, freshness } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
-    const user = caller === INTERNAL_CALLER ? '' : userOf(caller.principal);
+    const user = caller === INTERNAL_CALLER ? '' : userNameOfPrincipal(caller.principal);
     const owner = sessionOwner(image(), user);
     const client = { ...id, ...owner, broker, address: caller.address, version, expirySeconds };
     const will = request.will && (await this.#willOf(caller, request.will));
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const previous = await callCoordinator(this.#deps, 'admit', { clientId, user }, clientId);
+      const previous = await callMqttSessionCoordinator(
+        this.#deps,
+        'admit',
+        { clientId, user },
+        clientId,
+      );
       if (previous !== null && !request.mayReplace(previous)) break;
       if (previous?.state === 'connected') await this.#takeover.evict(previous);
       else if (will !== undefined) {
@@ -239,7 +248,7 @@ export class MqttConnectionRegistry {
         // leader refuses any record of that connection that arrives after the will.
         will: will && epoch > 0 ? { ...will, epoch: epoch + 1 } : will,
       };
-      const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);
+      const state = await callMqttSessionCoordinator(this.#deps, 'connect', wanted, clientId);
       // Do not retry a refused CONNECT that has a will message. An earlier attempt may have
       // succeeded although its answer was lost. If another connection has taken over the session
       // since, the will is already published, and a retry could publish it twice.
@@ -247,11 +256,16 @@ export class MqttConnectionRegistry {
       if (state === null) continue;
       // First have the coordinator write the client's pending messages (its outbox), so that the
       // previous connection's will is written before the messages of this connection.
-      if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+      if (state.hasOutbox)
+        await callMqttSessionCoordinator(this.#deps, 'flush', { clientId }, clientId);
       // If the session has a stored offset for a partition that this broker does not know, wait for
       // current metadata. Otherwise a new partition would be mistaken for a deleted one.
-      if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionByKey(image(), key)))
-        await withRetries(this.#deps, () => freshness.untilCurrent());
+      if (
+        Object.keys(state.progress?.positions ?? {}).some(
+          (key) => !findPartitionByPartitionKey(image(), key),
+        )
+      )
+        await withFailoverRetries(this.#deps, () => freshness.untilCurrent());
       return { ...state, confirmedMs, epoch };
     }
     throw new ApiError(
@@ -262,18 +276,18 @@ export class MqttConnectionRegistry {
 
   async #willOf(
     caller: Caller,
-    { message, delaySeconds }: NonNullable<ConnectRequest['will']>,
+    { message, delaySeconds }: NonNullable<MqttConnectRequest['will']>,
   ): Promise<Will> {
     const { mapping, rights, logs } = this.#deps;
     const { name } = message;
     const refusal = rights.publishRefusal(caller, name, mapping.topicOf(name));
     if (refusal !== undefined) throw refusal;
-    const record = messageToRecord(message, utf8Encode(caller.clientId));
+    const record = mqttMessageToRecord(message, utf8Encode(caller.clientId));
     const placed = assignPartition(this.#deps, record, await logs.open(mapping.topicOf(name)));
     if (placed instanceof ApiError) throw placed;
     const invalid = await schemaViolationError(this.#deps, caller, message, placed.topic);
     if (invalid !== undefined) throw invalid;
-    const entry = outboxEntry(placed, record, { clientId: caller.clientId, epoch: 0 });
+    const entry = mqttOutboxEntry(placed, record, { clientId: caller.clientId, epoch: 0 });
     return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
   }
 

@@ -1,16 +1,19 @@
 /** Creates the MQTT services. Every broker has them, as any may coordinate sessions. They are idle until used. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { MQTT_LEVEL } from '@relevo/controller/cluster/features';
-import { isFrozen } from '@relevo/controller/topics/topic-state';
-import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
-import type { ScannedTopics, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import { isTopicFrozen } from '@relevo/controller/topics/topic-state';
+import { RetainedMessageShard } from '@relevo/coordination/mqtt/retained-shard';
 import type {
-  Lane,
-  SessionCalls,
-  StoredClient,
+  RetainedScanTopics,
+  RetainedMessageCalls,
+} from '@relevo/coordination/mqtt/retained-shard';
+import type {
+  MqttOutboxLane,
+  MqttSessionCalls,
+  StoredMqttClient,
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
-import { SessionShard } from '@relevo/coordination/mqtt/session-shard';
+import { MqttSessionShard } from '@relevo/coordination/mqtt/session-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import { parseMqttTopicRules } from '@relevo/node/config/mqtt-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -33,12 +36,12 @@ import type { PublishBatcherDeps } from './publish-batcher.ts';
 import { MqttTopicLogs } from './mqtt-topic-logs.ts';
 import type { MqttTopicLogsDeps } from './mqtt-topic-logs.ts';
 import { MqttTopicMapping } from './topic-mapping.ts';
-import { QueueMemory } from './message-queue.ts';
-import { OutboxWriter } from './outbox-writer.ts';
+import { MqttQueueMemory } from './message-queue.ts';
+import { MqttOutboxWriter } from './outbox-writer.ts';
 import type { OutboxWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
 import { MqttRights } from './rights.ts';
-import { sessionFrozenError } from './session-store.ts';
+import { mqttSessionFrozenError } from './session-store.ts';
 import { SharedSubscriptions } from './shared-subscriptions.ts';
 import { ProcessStallDetector } from './process-stall-detector.ts';
 import { userCatalog } from './users.ts';
@@ -72,29 +75,29 @@ export function createMqtt(
     segmentBytes: SEGMENT_BYTES,
     topicConfig: { 'max.message.bytes': String(BATCH_BYTES_MAX) },
   };
-  const coordinators = new Coordinators<SessionCalls, Lane>(node, {
+  const coordinators = new Coordinators<MqttSessionCalls, MqttOutboxLane>(node, {
     ...internal,
     call: MQTT_SESSION_SHARD_CALL,
     partitions: 6,
     names: { feature: 'MQTT sessions', key: 'MQTT client', replicationSetting },
     newShard: () =>
-      new SessionShard(
+      new MqttSessionShard(
         (will, client) => placeWill(deps, will, client),
         userCatalog(node.image),
-        (topic) => sessionFrozenError(node.image(), topic),
+        (topic) => mqttSessionFrozenError(node.image(), topic),
         mapping.topics,
         node.stateBudgets,
       ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
-  const retained = new Coordinators<RetainedCalls, ScannedTopics>(node, {
+  const retained = new Coordinators<RetainedMessageCalls, RetainedScanTopics>(node, {
     ...internal,
     call: MQTT_RETAINED_SHARD_CALL,
     partitions: 1,
     names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
-    newShard: (): RetainedShard => {
+    newShard: (): RetainedMessageShard => {
       retainedMessages.stop();
-      return new RetainedShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
+      return new RetainedMessageShard(config['mqtt.retained.max.bytes'], node.stateBudgets);
     },
     notify: (followed): void => retainedMessages.follow(followed),
     adopted: (): void => retainedMessages.stop(),
@@ -122,7 +125,7 @@ export function createMqtt(
     rights: new MqttRights(node),
     subscriptions: new TopicFilterTrie(),
     feeds: new Map(),
-    queueMemory: new QueueMemory(),
+    queueMemory: new MqttQueueMemory(),
     missedRecords: node.metrics.counter(
       'relevo_mqtt_missed_records_total',
       'Records that were deleted before an MQTT session had read them.',
@@ -131,7 +134,7 @@ export function createMqtt(
       shares.serve(head, stream),
     ),
   };
-  const outbox = new OutboxWriter(deps);
+  const outbox = new MqttOutboxWriter(deps);
   const connections = new MqttConnectionRegistry(deps);
   const expirySeconds = Math.floor(config['mqtt.session.expiry.max.ms'] / 1000);
   const shares: SharedSubscriptions = new SharedSubscriptions({
@@ -152,7 +155,7 @@ export function createMqtt(
       // A topic is frozen (read-only) while it moves to another cluster, and so are the stored MQTT
       // sessions that read it. Disconnect their clients now. Otherwise a client could try to delete
       // its session with a DISCONNECT, which has no response, and never learn that this failed.
-      if (delta.reconfiguredTopics.some(({ id }) => isFrozen(node.image(), id)))
+      if (delta.reconfiguredTopics.some(({ id }) => isTopicFrozen(node.image(), id)))
         for (const session of connections.devices) session.checkHolds();
     },
     stop: async (isAbrupt) => {
@@ -172,7 +175,7 @@ export function createMqtt(
 function placeWill(
   { rights, image, mapping }: MqttConnectionRegistryDeps,
   will: Will,
-  { address }: StoredClient,
+  { address }: StoredMqttClient,
 ): number | undefined {
   const { principal, clientId, host = '', name, topic } = will;
   const caller = { principal, clientId, host, address, listener: '', protocol: 'mqtt' };

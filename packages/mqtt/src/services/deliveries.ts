@@ -11,16 +11,19 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Progress, StoredInFlight } from '@relevo/coordination/mqtt/session-calls';
+import type {
+  MqttDeliveryProgress,
+  StoredMqttInFlight,
+} from '@relevo/coordination/mqtt/session-calls';
 import type { StoredMqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Delivery, DeviceConnection } from './device.ts';
+import type { MqttDelivery, DeviceConnection } from './device.ts';
 import type { SessionInbox, SessionInboxDeps } from './inbox.ts';
-import { partitionByKey } from './mqtt-topic-logs.ts';
-import type { QueuedMessage } from './message-queue.ts';
-import { expiresMsOf, recordToMessage } from './messages.ts';
-import { commonPrefixEnd } from './restored-topics.ts';
+import { findPartitionByPartitionKey } from './mqtt-topic-logs.ts';
+import type { QueuedMqttMessage } from './message-queue.ts';
+import { mqttMessageExpiresMs, recordToMqttMessage } from './messages.ts';
+import { restoredLogCommonEndOffset } from './restored-topics.ts';
 import type { MqttRights } from './rights.ts';
 
 const PACKET_ID_MAX = 65_535;
@@ -29,7 +32,7 @@ const TAKEN_BYTES = 128 * 1024;
 const NO_IDENTIFIERS: readonly number[] = [];
 
 export interface MessageReceiver extends Omit<DeviceConnection, 'deliver'> {
-  deliver(delivery: Delivery & { readonly message: StoredMqttMessage }): boolean;
+  deliver(delivery: MqttDelivery & { readonly message: StoredMqttMessage }): boolean;
 }
 
 export interface MqttDeliveriesDeps extends SessionInboxDeps {
@@ -51,12 +54,12 @@ export interface MqttDeliveriesOwner {
   wake(): void;
 }
 
-interface Flight extends StoredInFlight {
+interface Flight extends StoredMqttInFlight {
   isReleased: boolean;
   /** The message to send. Undefined once it is sent, and after a reconnect until it is read from storage again. */
   message: StoredMqttMessage | undefined;
   isSent: boolean;
-  readonly from: QueuedMessage['from'] | 'earlierConnection';
+  readonly from: QueuedMqttMessage['from'] | 'earlierConnection';
 }
 
 export class MqttDeliveries {
@@ -72,7 +75,7 @@ export class MqttDeliveries {
 
   constructor(
     owner: MqttDeliveriesOwner,
-    progress: Progress | undefined,
+    progress: MqttDeliveryProgress | undefined,
     deps: MqttDeliveriesDeps,
   ) {
     this.#owner = owner;
@@ -86,7 +89,7 @@ export class MqttDeliveries {
    * The unfinished deliveries to store with the session. Those of a shared subscription are left
    * out, because it tracks its messages itself.
    */
-  get progress(): Pick<Progress, 'flights' | 'lastPacketId'> {
+  get progress(): Pick<MqttDeliveryProgress, 'flights' | 'lastPacketId'> {
     const own = [...this.#inFlight.values()].filter(({ from }) => typeof from === 'string');
     const flights = own.map(
       ({ message: _message, isSent: _isSent, from: _from, ...stored }) => stored,
@@ -160,7 +163,7 @@ export class MqttDeliveries {
    * Makes the delivery for a queued message. Overlapping subscriptions get one delivery, with the
    * highest QoS.
    */
-  #newInFlight({ message, subscriptions, from }: QueuedMessage): Flight {
+  #newInFlight({ message, subscriptions, from }: QueuedMqttMessage): Flight {
     let granted: Qos = 0;
     let retain = from === 'retained';
     let identifiers = NO_IDENTIFIERS;
@@ -226,7 +229,7 @@ export class MqttDeliveries {
     if (!rights.mayReceive(this.#owner.caller, message.name, message.topic)) return undefined;
     const { packetId, qos, retain, identifiers } = flight;
     const isDuplicate = flight.from === 'earlierConnection';
-    const expiresMs = expiresMsOf(message);
+    const expiresMs = mqttMessageExpiresMs(message);
     let { expirySeconds } = message;
     if (expiresMs !== undefined) {
       const left = Math.ceil((expiresMs - clock.wallMs()) / 1000);
@@ -273,11 +276,12 @@ export class MqttDeliveries {
 
   async #readLog(first: Flight, signal: AbortSignal): Promise<void> {
     const { logs, mapping, image } = this.#deps;
-    const own = partitionByKey(image(), first.partition);
+    const own = findPartitionByPartitionKey(image(), first.partition);
     // If the message's topic was deleted and restored from a backup, look for it in the restored
     // topic.
     const isIn = (key: string, { partition, offset }: Flight): boolean =>
-      partition === key || (!own && offset < (commonPrefixEnd(image(), partition, key) ?? 0));
+      partition === key ||
+      (!own && offset < (restoredLogCommonEndOffset(image(), partition, key) ?? 0));
     const partition =
       own ??
       this.#owner.inbox.topics
@@ -293,7 +297,7 @@ export class MqttDeliveries {
         isIn(key, flight) && !flight.isReleased ? records.get(flight.offset) : undefined;
       const name = record && mapping.nameOf(topic, record);
       if (record && name)
-        flight.message = recordToMessage(record, name, { ...record, topic, partition: key });
+        flight.message = recordToMqttMessage(record, name, { ...record, topic, partition: key });
     }
   }
 }

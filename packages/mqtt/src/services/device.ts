@@ -3,7 +3,7 @@ import type { ApiError } from '@relevo/base/errors';
 import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 
 /** The session parameters from an MQTT CONNECT. The client id is passed separately. */
-export interface ConnectRequest {
+export interface MqttConnectRequest {
   readonly version: '3.1' | '3.1.1' | '5';
   readonly cleanStart: boolean;
   /** How long the session outlives the connection. It is already capped at the broker's limit. */
@@ -16,7 +16,7 @@ export interface ConnectRequest {
  * Describes the arrival of a CONNECT. It is used to detect a stale one, whose device may have given
  * up and connected again.
  */
-export interface ConnectArrival {
+export interface MqttConnectArrival {
   /** When the CONNECT was read from the socket, by the monotonic clock. */
   readonly readMs: number;
   readonly isAbandoned: () => boolean;
@@ -34,7 +34,7 @@ export interface SubscribeRequest {
 }
 
 /** A PUBLISH to one client. Its QoS, retain flag and expiry override those of the shared `message`. */
-export interface Delivery extends Pick<MqttMessage, 'qos' | 'retain' | 'expirySeconds'> {
+export interface MqttDelivery extends Pick<MqttMessage, 'qos' | 'retain' | 'expirySeconds'> {
   readonly message: MqttMessage;
   /** The MQTT packet identifier, or 0 with QoS 0. */
   readonly packetId: number;
@@ -53,7 +53,7 @@ export interface DeviceConnection {
    */
   readonly hasRoom: boolean;
   /** Sends a PUBLISH. Returns false, and sends nothing, if it is larger than the device accepts. */
-  deliver(delivery: Delivery): boolean;
+  deliver(delivery: MqttDelivery): boolean;
   /** Sends a PUBREL to the client, the second step of delivering a QoS 2 message. */
   release(packetId: number): void;
   /** Handles the connection's queued packets now, ahead of other clients. That may close the session. */

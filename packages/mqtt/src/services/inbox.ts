@@ -12,27 +12,31 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 import type {
-  Offsets,
-  Progress,
-  SessionState,
+  MqttPartitionOffsets,
+  MqttDeliveryProgress,
+  MqttSessionState,
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
-import { filterCovers } from '@relevo/domain/mqtt-names';
+import { mqttFilterCovers } from '@relevo/domain/mqtt-names';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { isSysFilter } from './sys-topics.ts';
 import type { SysTopics } from './sys-topics.ts';
 import type { SubscribeRequest } from './device.ts';
-import { PartitionFeed } from './partition-feed.ts';
+import { MqttPartitionFeed } from './partition-feed.ts';
 import type { PartitionFeedDeps } from './partition-feed.ts';
-import type { Partition } from './mqtt-topic-logs.ts';
-import { MessageQueue } from './message-queue.ts';
-import type { QueueMemory, QueuedMessage } from './message-queue.ts';
-import { mayBeRestored, offsetIn, topicByPartitionKey } from './restored-topics.ts';
+import type { MqttLogPartition } from './mqtt-topic-logs.ts';
+import { MqttMessageQueue } from './message-queue.ts';
+import type { MqttQueueMemory, QueuedMqttMessage } from './message-queue.ts';
+import {
+  isDeletedTopicRestorable,
+  offsetWithRestoreFallback,
+  topicByPartitionKey,
+} from './restored-topics.ts';
 import { PendingRetainedLookups } from './retained-backlog.ts';
 import type { PendingRetainedQuery } from './retained-backlog.ts';
 import type { RetainedMessages } from './retained-messages.ts';
 import { supportsSessionEpochs } from './session-store.ts';
-import type { Subscriber, Subscription } from './subscription.ts';
+import type { MqttSubscriber, MqttSubscription } from './subscription.ts';
 
 /**
  * An MQTT session that lags behind reads from the log again once its delivery queue is filled to
@@ -47,8 +51,8 @@ export interface SessionInboxDeps extends PartitionFeedDeps {
   readonly status: SysTopics;
   readonly retainedMessages: RetainedMessages;
   /** The partition readers that all sessions of this broker share, by partition key. */
-  readonly feeds: Map<string, PartitionFeed>;
-  readonly queueMemory: QueueMemory;
+  readonly feeds: Map<string, MqttPartitionFeed>;
+  readonly queueMemory: MqttQueueMemory;
   readonly missedRecords: Counter;
 }
 
@@ -60,37 +64,40 @@ export interface SessionInboxOwner {
   fail(error: unknown): void;
 }
 
-export class SessionInbox implements Subscriber {
-  readonly subscriptions: Map<string, Subscription> = new Map();
+export class SessionInbox implements MqttSubscriber {
+  readonly subscriptions: Map<string, MqttSubscription> = new Map();
   readonly #owner: SessionInboxOwner;
   readonly #deps: SessionInboxDeps;
-  readonly #feeds = new Map<string, PartitionFeed>();
+  readonly #feeds = new Map<string, MqttPartitionFeed>();
   /** The session's read offsets in soft-deleted topics. It resumes there if the deletion is undone. */
-  #hidden: Offsets = {};
+  #hidden: MqttPartitionOffsets = {};
   /** The partitions of restored topics for which the session's start offset is still being looked up. */
-  readonly #awaited = new Map<string, Partition>();
-  readonly #queue: MessageQueue;
+  readonly #awaited = new Map<string, MqttLogPartition>();
+  readonly #queue: MqttMessageQueue;
   readonly #retained = new PendingRetainedLookups();
   #isSendingRetained = false;
   /**
    * The partitions' end offsets at the time when the session was resumed. Earlier records came
    * before this connection.
    */
-  #resumedAt: Offsets = {};
+  #resumedAt: MqttPartitionOffsets = {};
   #missedRecords = 0;
   #topics: readonly string[] = [];
 
   constructor(owner: SessionInboxOwner, deps: SessionInboxDeps) {
     this.#owner = owner;
     this.#deps = deps;
-    this.#queue = new MessageQueue(deps.queueMemory);
+    this.#queue = new MqttMessageQueue(deps.queueMemory);
   }
 
   get topics(): readonly string[] {
     return this.#topics;
   }
 
-  get progress(): Pick<Progress, 'positions' | 'topics' | 'retained' | 'missedRecords'> {
+  get progress(): Pick<
+    MqttDeliveryProgress,
+    'positions' | 'topics' | 'retained' | 'missedRecords'
+  > {
     const positions: Record<string, number> = {};
     for (const { message, from } of this.#queue.items) {
       const hasPosition = this.#feeds.has(message.partition) || message.partition in this.#hidden;
@@ -120,7 +127,7 @@ export class SessionInbox implements Subscriber {
    * Restores the subscriptions and positions of a stored session. `ends` are the end offsets of the
    * subscriptions' topics.
    */
-  resume({ subscriptions, progress }: SessionState, ends: Offsets): void {
+  resume({ subscriptions, progress }: MqttSessionState, ends: MqttPartitionOffsets): void {
     this.#resumedAt = ends;
     this.#missedRecords = progress?.missedRecords ?? 0;
     for (const options of subscriptions) this.#add(options);
@@ -131,7 +138,7 @@ export class SessionInbox implements Subscriber {
       // A change of the MQTT-to-topic mapping may have added a topic since the session was saved.
       // Start such a topic at the offset where MQTT began to use it, and skip its older records.
       const stored =
-        offsetIn(this.#deps.image(), progress?.positions ?? {}, partition.key) ??
+        offsetWithRestoreFallback(this.#deps.image(), progress?.positions ?? {}, partition.key) ??
         (progress?.topics.includes(partition.topic)
           ? undefined
           : this.#deps.logs.origin(partition));
@@ -147,7 +154,7 @@ export class SessionInbox implements Subscriber {
    */
   subscribe(
     requests: readonly SubscribeRequest[],
-    ends: Offsets,
+    ends: MqttPartitionOffsets,
     status: readonly StoredMqttMessage[],
   ): void {
     const from: Record<string, number> = {};
@@ -183,7 +190,10 @@ export class SessionInbox implements Subscriber {
    * Updates which partitions the MQTT session reads, to match its subscriptions. `startOf` gives an
    * added partition's start offset. The default is 0, unless the topic was restored from a backup.
    */
-  follow(ends: Offsets = {}, startOf?: (partition: Partition) => number | undefined): void {
+  follow(
+    ends: MqttPartitionOffsets = {},
+    startOf?: (partition: MqttLogPartition) => number | undefined,
+  ): void {
     const { logs, feeds } = this.#deps;
     const image = this.#deps.image();
     this.#topics = [...new Set([...this.subscriptions.values()].flatMap((one) => one.topics))];
@@ -192,7 +202,7 @@ export class SessionInbox implements Subscriber {
     for (const partition of this.#topics.flatMap((topic) => logs.partitions(topic))) {
       const { key } = partition;
       if (unwanted.delete(key) || unawaited.delete(key)) continue;
-      const start = offsetIn(image, this.#hidden, key) ?? startOf?.(partition);
+      const start = offsetWithRestoreFallback(image, this.#hidden, key) ?? startOf?.(partition);
       if (start === undefined && lastRestoreOf(topicByPartitionKey(image, key)))
         this.#joinRestored(partition);
       else this.#join(partition, start ?? 0, ends[key]);
@@ -215,7 +225,7 @@ export class SessionInbox implements Subscriber {
     this.#queue.clear();
   }
 
-  offer(message: StoredMqttMessage, subscription: Subscription): boolean {
+  offer(message: StoredMqttMessage, subscription: MqttSubscription): boolean {
     const { partition, offset } = message;
     const { from, noLocal, qos } = subscription.options;
     if (offset < (from[partition] ?? 0) || (noLocal && message.clientId === this.#owner.clientId))
@@ -236,7 +246,7 @@ export class SessionInbox implements Subscriber {
     this.#pushStatus(messages, asking, 'log');
   }
 
-  push(item: QueuedMessage): void {
+  push(item: QueuedMqttMessage): void {
     this.#queue.push(item);
     this.#owner.wake();
   }
@@ -245,7 +255,7 @@ export class SessionInbox implements Subscriber {
    * Removes the next message from the queue, so that the session's position moves past it. Call
    * `refill` afterwards, to resume reading.
    */
-  take(): QueuedMessage | undefined {
+  take(): QueuedMqttMessage | undefined {
     const item = this.#queue.shift();
     if (item?.query !== undefined) item.query.after = item.message.name;
     return item;
@@ -260,7 +270,7 @@ export class SessionInbox implements Subscriber {
     return this.#queue.load < WANTS_BELOW_LOAD && !this.#retained.isHeld(partition, offset);
   }
 
-  missed({ topic, number }: Partition, records: number): void {
+  missed({ topic, number }: MqttLogPartition, records: number): void {
     this.#missedRecords += records;
     this.#deps.missedRecords.add(records);
     this.#deps.logger.warn('records were deleted before an MQTT session had read them', {
@@ -273,7 +283,7 @@ export class SessionInbox implements Subscriber {
   }
 
   truncated(partition: string, end: number): void {
-    const cut = (offsets: Offsets): Offsets =>
+    const cut = (offsets: MqttPartitionOffsets): MqttPartitionOffsets =>
       (offsets[partition] ?? 0) > end ? { ...offsets, [partition]: end } : offsets;
     this.#resumedAt = cut(this.#resumedAt);
     this.#retained.moveOffsets(cut);
@@ -281,23 +291,23 @@ export class SessionInbox implements Subscriber {
       one.options = { ...one.options, from: cut(one.options.from) };
   }
 
-  #join(partition: Partition, start: number, end = start): void {
+  #join(partition: MqttLogPartition, start: number, end = start): void {
     const { feeds, image } = this.#deps;
     const { key } = partition;
     for (const one of lastRestoreOf(topicByPartitionKey(image(), key))
       ? this.subscriptions.values()
       : []) {
       const { from } = one.options;
-      const offset = key in from ? undefined : offsetIn(image(), from, key);
+      const offset = key in from ? undefined : offsetWithRestoreFallback(image(), from, key);
       if (offset !== undefined) one.options = { ...one.options, from: { ...from, [key]: offset } };
     }
-    const feed = feeds.get(key) ?? new PartitionFeed(partition, end, this.#deps);
+    const feed = feeds.get(key) ?? new MqttPartitionFeed(partition, end, this.#deps);
     feeds.set(key, feed);
     this.#feeds.set(key, feed);
     feed.join(this, start);
   }
 
-  #joinRestored(partition: Partition): void {
+  #joinRestored(partition: MqttLogPartition): void {
     const { key } = partition;
     this.#awaited.set(key, partition);
     const isWanted = (): boolean => this.#awaited.get(key) === partition;
@@ -317,7 +327,10 @@ export class SessionInbox implements Subscriber {
     const [image, names] = [this.#deps.image(), new Set(this.#topics)];
     const kept = positions.filter(([key]) => {
       const topic = topicByPartitionKey(image, key);
-      return topic !== undefined && (topic.deletion !== undefined || mayBeRestored(topic, names));
+      return (
+        topic !== undefined &&
+        (topic.deletion !== undefined || isDeletedTopicRestorable(topic, names))
+      );
     });
     this.#hidden = Object.fromEntries(kept);
   }
@@ -338,12 +351,12 @@ export class SessionInbox implements Subscriber {
   /** Queues the broker statistics (`$SYS` topics) that match the subscriptions. Drops them if the queue is full. */
   #pushStatus(
     messages: readonly StoredMqttMessage[],
-    asking: QueuedMessage['subscriptions'],
-    from: QueuedMessage['from'],
+    asking: QueuedMqttMessage['subscriptions'],
+    from: QueuedMqttMessage['from'],
   ): void {
     for (const message of messages) {
       const subscriptions = asking.filter(({ options }) =>
-        filterCovers(options.filter, message.name),
+        mqttFilterCovers(options.filter, message.name),
       );
       if (subscriptions.length > 0 && this.#queue.load < 1)
         this.push({ message, subscriptions, from });

@@ -3,7 +3,7 @@
  * that do not fit into this queue stay in the log, to be read later.
  */
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import type { Subscription } from './subscription.ts';
+import type { MqttSubscription } from './subscription.ts';
 
 const QUEUE_BYTES = 2 * 1024 * 1024;
 /**
@@ -14,9 +14,9 @@ const TIGHT_QUEUE_BYTES = 16 * 1024;
 const BROKER_BYTES = 128 * 1024 * 1024;
 const ITEM_BYTES = 128;
 
-export interface QueuedMessage {
+export interface QueuedMqttMessage {
   readonly message: StoredMqttMessage;
-  readonly subscriptions: Pick<Subscription, 'options'>[];
+  readonly subscriptions: Pick<MqttSubscription, 'options'>[];
   /**
    * Where the message is from: the log, the retained messages, or a shared subscription. For a
    * shared subscription, the value is an object, whose `done` must be called when the delivery is
@@ -34,7 +34,7 @@ export interface QueuedMessage {
  * The memory of all MQTT message queues of a broker. A message counts once, however many queues
  * hold it.
  */
-export class QueueMemory {
+export class MqttQueueMemory {
   bytes = 0;
   readonly #holders = new Map<StoredMqttMessage, { count: number }>();
 
@@ -48,16 +48,16 @@ export class QueueMemory {
   }
 }
 
-export class MessageQueue {
-  readonly #items: QueuedMessage[] = [];
-  readonly #memory: QueueMemory;
+export class MqttMessageQueue {
+  readonly #items: QueuedMqttMessage[] = [];
+  readonly #memory: MqttQueueMemory;
   #bytes = 0;
 
-  constructor(memory: QueueMemory) {
+  constructor(memory: MqttQueueMemory) {
     this.#memory = memory;
   }
 
-  get items(): readonly QueuedMessage[] {
+  get items(): readonly QueuedMqttMessage[] {
     return this.#items;
   }
 
@@ -66,13 +66,13 @@ export class MessageQueue {
     return this.#bytes / (this.#memory.bytes > BROKER_BYTES ? TIGHT_QUEUE_BYTES : QUEUE_BYTES);
   }
 
-  push(item: QueuedMessage): void {
+  push(item: QueuedMqttMessage): void {
     this.#items.push(item);
     this.#bytes += item.message.size;
     this.#memory.change(item.message, 1);
   }
 
-  shift(): QueuedMessage | undefined {
+  shift(): QueuedMqttMessage | undefined {
     const item = this.#items.shift();
     if (item === undefined) return undefined;
     this.#bytes -= item.message.size;

@@ -3,8 +3,8 @@
  * the payload, and its headers hold the other fields.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
-import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
-import type { PackedRecord } from '@relevo/coordination/mqtt/table';
+import { packMqttStateRow, unpackMqttStateRow } from '@relevo/coordination/mqtt/table';
+import type { PackedMqttMessage } from '@relevo/coordination/mqtt/table';
 import type {
   StoredMqttMessage,
   MqttMessage,
@@ -25,13 +25,16 @@ const EXPIRY_SECONDS_MAX = 2 ** 32 - 1;
 const MESSAGE_BYTES = 400;
 const PROPERTY_BYTES = 100;
 
-export interface KeyedRecord extends PlainRecord {
+export interface RecordWithMqttTopic extends PlainRecord {
   readonly name: string;
   readonly key: Uint8Array;
   readonly headers: readonly RecordHeader[];
 }
 
-export function messageToRecord(message: MqttMessage, clientId: Uint8Array): KeyedRecord {
+export function mqttMessageToRecord(
+  message: MqttMessage,
+  clientId: Uint8Array,
+): RecordWithMqttTopic {
   const headers: RecordHeader[] = [
     { key: 'mqtt-qos', value: QOS_TEXTS[message.qos] },
     { key: 'mqtt-client-id', value: clientId },
@@ -55,7 +58,7 @@ export function messageToRecord(message: MqttMessage, clientId: Uint8Array): Key
  * Converts a record to an MQTT message, without the headers that MQTT cannot carry. The payload is
  * copied, so that a queued message does not keep its whole record batch in memory.
  */
-export function recordToMessage(
+export function recordToMqttMessage(
   record: PlainRecord,
   name: string,
   source: MqttMessageLocation,
@@ -107,7 +110,7 @@ export function recordToMessage(
 export const isRetained = (record: PlainRecord): boolean =>
   textOf(header(record, 'mqtt-retain')) === 'true';
 
-export const expiresMsOf = ({
+export const mqttMessageExpiresMs = ({
   timestampMs,
   expirySeconds,
 }: StoredMqttMessage): number | undefined =>
@@ -123,20 +126,24 @@ export const recordKeyText = (
  * Serializes a record and its MQTT topic name into the opaque bytes that a coordinator stores, for
  * instance as a retained message.
  */
-export function packRecord(name: string, { value, headers = [] }: PlainRecord): Uint8Array {
-  const packed: PackedRecord = {
+export function packMqttRecord(name: string, { value, headers = [] }: PlainRecord): Uint8Array {
+  const packed: PackedMqttMessage = {
     name,
     headers: headers.flatMap((one) =>
       one.value ? [[one.key, bufferOf(one.value).toString('base64')] as const] : [],
     ),
     ...(value && { bytes: value }),
   };
-  return packRow(packed);
+  return packMqttStateRow(packed);
 }
 
-export function unpackRecord(packed: Uint8Array): PlainRecord & { readonly name: string } {
-  // The cast is safe, because only `packRecord` makes these bytes.
-  const { name, headers, bytes = new Uint8Array() } = unpackRow(packed) as PackedRecord;
+export function unpackMqttRecord(packed: Uint8Array): PlainRecord & { readonly name: string } {
+  // The cast is safe, because only `packMqttRecord` makes these bytes.
+  const {
+    name,
+    headers,
+    bytes = new Uint8Array(),
+  } = unpackMqttStateRow(packed) as PackedMqttMessage;
   return {
     name,
     key: Buffer.from(name),

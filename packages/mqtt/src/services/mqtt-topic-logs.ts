@@ -7,10 +7,14 @@ import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import { HIDDEN_ENDS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  HIDDEN_EPOCH_ENDS_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
-import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
+import type { RetainedMessageCalls } from '@relevo/coordination/mqtt/retained-shard';
+import type { MqttPartitionOffsets } from '@relevo/coordination/mqtt/session-calls';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
@@ -19,17 +23,17 @@ import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { TopicAutoCreator } from '@relevo/services/core/topic-auto-creator';
 import type { TopicAutoCreatorDeps } from '@relevo/services/core/topic-auto-creator';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { Relay } from '@relevo/services/relay/relay';
 import type { MqttTopicMapping } from './topic-mapping.ts';
-import { originalTopicName, mayBeRestored } from './restored-topics.ts';
+import { originalTopicName, isDeletedTopicRestorable } from './restored-topics.ts';
 
 const RETRY_MS = 500;
 
-export interface Partition {
+export interface MqttLogPartition {
   /**
-   * The partition's key in `Offsets`: topic id and number. A topic that is deleted and created
+   * The partition's key in `MqttPartitionOffsets`: topic id and number. A topic that is deleted and created
    * again has other keys.
    */
   readonly key: string;
@@ -54,10 +58,10 @@ export interface MqttTopicLogsDeps extends RetryDeps, TopicAutoCreatorDeps {
   readonly relay: Relay;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly offsets: LogOffsetLookup;
-  readonly retained: Pick<Coordinators<RetainedCalls>, 'call'>;
+  readonly retained: Pick<Coordinators<RetainedMessageCalls>, 'call'>;
 }
 
-export const partitionsOf = (topic: LiveTopic | undefined): Partition[] =>
+export const partitionsOf = (topic: LiveTopic | undefined): MqttLogPartition[] =>
   topic?.partitions.map((_, number) => ({
     key: `${topic.id}/${number}`,
     topic: topic.name,
@@ -65,7 +69,10 @@ export const partitionsOf = (topic: LiveTopic | undefined): Partition[] =>
   })) ?? [];
 
 /** Finds the partition with this key. Returns undefined if its topic is deleted. */
-export function partitionByKey(image: ClusterImage, key: string): Partition | undefined {
+export function findPartitionByPartitionKey(
+  image: ClusterImage,
+  key: string,
+): MqttLogPartition | undefined {
   const slash = key.lastIndexOf('/');
   const topic = image.topicsById.get(key.slice(0, slash) as Uuid);
   const number = Number(key.slice(slash + 1));
@@ -75,7 +82,10 @@ export function partitionByKey(image: ClusterImage, key: string): Partition | un
 export class MqttTopicLogs {
   readonly #deps: MqttTopicLogsDeps;
   readonly #creator: TopicAutoCreator;
-  readonly #opened = new Map<string, { readonly id: string; readonly origins: Offsets }>();
+  readonly #opened = new Map<
+    string,
+    { readonly id: string; readonly origins: MqttPartitionOffsets }
+  >();
   readonly #opening = new Map<string, Promise<LiveTopic>>();
 
   constructor(deps: MqttTopicLogsDeps) {
@@ -93,19 +103,19 @@ export class MqttTopicLogs {
   async open(name: string): Promise<LiveTopic> {
     const known = this.opened(name) ?? this.#opening.get(name);
     if (known !== undefined) return known;
-    const opening = withRetries(this.#deps, () => this.#open(name)).finally(() =>
+    const opening = withFailoverRetries(this.#deps, () => this.#open(name)).finally(() =>
       this.#opening.delete(name),
     );
     this.#opening.set(name, opening);
     return opening;
   }
 
-  partitions(topic: string): Partition[] {
+  partitions(topic: string): MqttLogPartition[] {
     return partitionsOf(this.#deps.image().topicsByName.get(topic));
   }
 
   /** Returns the end offset that the partition had when MQTT first used its topic. */
-  origin({ topic, key }: Partition): number {
+  origin({ topic, key }: MqttLogPartition): number {
     return this.#opened.get(topic)?.origins[key] ?? 0;
   }
 
@@ -113,9 +123,10 @@ export class MqttTopicLogs {
    * Returns the offset at which an MQTT session starts to read a restored partition, if the session
    * has no stored offset for it. Normally this skips the records that came from the backup.
    */
-  async restoredStart(partition: Partition): Promise<number> {
+  async restoredStart(partition: MqttLogPartition): Promise<number> {
     const { image, offsets, mapping } = this.#deps;
-    if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return 0;
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < HIDDEN_EPOCH_ENDS_LEVEL)
+      return 0;
     const topic = await this.open(partition.topic);
     const firstName = originalTopicName(topic);
     if (firstName === topic.name && topic.history.origin === 'creation') return 0;
@@ -126,7 +137,7 @@ export class MqttTopicLogs {
   }
 
   /** Returns the end offsets of the topics' partitions. Missing topics are created, or skipped if that fails. */
-  async ends(topics: Iterable<string>): Promise<Offsets> {
+  async ends(topics: Iterable<string>): Promise<MqttPartitionOffsets> {
     const opened = await Promise.all(
       [...topics].map(async (name) =>
         (await this.#tryToCreate(name)) ? this.open(name) : undefined,
@@ -139,12 +150,13 @@ export class MqttTopicLogs {
    * Returns the end offsets of the soft-deleted topics that could be restored under one of `names`.
    * Offline partitions are left out, because a deleted topic must not make a SUBSCRIBE fail.
    */
-  async hiddenEnds(names: ReadonlySet<string>): Promise<Offsets> {
+  async hiddenEnds(names: ReadonlySet<string>): Promise<MqttPartitionOffsets> {
     const { image, offsets, logger } = this.#deps;
     const ends: Record<string, number> = {};
-    if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return ends;
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < HIDDEN_EPOCH_ENDS_LEVEL)
+      return ends;
     const topics = [...image().storedTopics.values()].filter((topic) =>
-      mayBeRestored(topic, names),
+      isDeletedTopicRestorable(topic, names),
     );
     const lookUps = topics.flatMap(({ id, storageName, partitions }) =>
       partitions.map(async (_, number) => {
@@ -170,7 +182,7 @@ export class MqttTopicLogs {
    * if the signal has aborted, or the topic is deleted.
    */
   async read(
-    partition: Partition,
+    partition: MqttLogPartition,
     from: number,
     signal: AbortSignal,
   ): Promise<LogChunk | undefined> {
@@ -200,7 +212,7 @@ export class MqttTopicLogs {
     // If the creation fails, the topic may exist all the same, so catch up on metadata.
     await this.#creator
       .ensure(INTERNAL_CALLER, name)
-      .catch(() => withRetries(this.#deps, () => freshness.untilCurrent()));
+      .catch(() => withFailoverRetries(this.#deps, () => freshness.untilCurrent()));
     return image().topicsByName.has(name);
   }
 
@@ -208,7 +220,7 @@ export class MqttTopicLogs {
     const { relay, retained } = this.#deps;
     await this.#creator.ensure(INTERNAL_CALLER, name);
     const topic = await relay.producer.topic(name);
-    const follow = (ends?: Offsets): Promise<Offsets | null> =>
+    const follow = (ends?: MqttPartitionOffsets): Promise<MqttPartitionOffsets | null> =>
       retained.call(name, 'follow', { topicId: topic.id, ends });
     // Register the topic with the coordinator of retained messages. If the topic is new to the
     // coordinator, it answers null and needs a second call with the partitions' end offsets. The
@@ -218,7 +230,7 @@ export class MqttTopicLogs {
     return topic;
   }
 
-  async #endsOf(partitions: readonly Partition[]): Promise<Offsets> {
+  async #endsOf(partitions: readonly MqttLogPartition[]): Promise<MqttPartitionOffsets> {
     const ends = partitions.map(
       async ({ key, topic, number }) =>
         [key, await this.#deps.offsets.find(topic, number, LATEST_TIMESTAMP, 'stable')] as const,
@@ -226,12 +238,12 @@ export class MqttTopicLogs {
     return Object.fromEntries(await Promise.all(ends));
   }
 
-  #exists({ key }: Partition): boolean {
-    return partitionByKey(this.#deps.image(), key) !== undefined;
+  #exists({ key }: MqttLogPartition): boolean {
+    return findPartitionByPartitionKey(this.#deps.image(), key) !== undefined;
   }
 
   #fetch(
-    { topic, number }: Partition,
+    { topic, number }: MqttLogPartition,
     offset: number,
     signal: AbortSignal,
   ): Promise<LogChunk | undefined> {
@@ -261,7 +273,7 @@ export class MqttTopicLogs {
     });
   }
 
-  async #intoRange({ topic, number }: Partition, from: number): Promise<LogChunk> {
+  async #intoRange({ topic, number }: MqttLogPartition, from: number): Promise<LogChunk> {
     const { offsets } = this.#deps;
     const start = await offsets.find(topic, number, EARLIEST_TIMESTAMP);
     if (from < start) return { records: [], next: start, isGap: true };

@@ -7,13 +7,17 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { LiveTopic } from '@relevo/controller/image';
-import { decideAction } from '@relevo/controller/topics/topic-state';
-import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
+import { topicStateVerdict } from '@relevo/controller/topics/topic-state';
+import type {
+  MqttOutboxProducer,
+  MqttOutboxLane,
+  MqttOutboxEntry,
+} from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
-import { unpackRecord } from './messages.ts';
+import { unpackMqttRecord } from './messages.ts';
 import type { SessionPublisherDeps } from './publisher.ts';
 import { supportsSessionEpochs } from './session-store.ts';
 
@@ -31,10 +35,10 @@ interface Writer {
    * The producer id and epoch last used to write wills and QoS 2 messages to the partition. Each
    * batch gets the next epoch. The id is not shared, so that no other writer can fence a batch.
    */
-  producer?: BatchProducer;
+  producer?: MqttOutboxProducer;
 }
 
-export class OutboxWriter {
+export class MqttOutboxWriter {
   readonly #deps: OutboxWriterDeps;
   readonly #writers = new Map<string, Writer>();
 
@@ -47,11 +51,11 @@ export class OutboxWriter {
    * partition. A failed write is not retried here, because the coordinator repeats this call as
    * long as messages are waiting.
    */
-  wake({ topic, partition }: Lane, shard: number): void {
+  wake({ topic, partition }: MqttOutboxLane, shard: number): void {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;
     // Write nothing while the topic is read-only, for example because it mirrors another cluster.
-    if (id !== undefined && decideAction(image, id, 'append') !== 'allowed') return;
+    if (id !== undefined && topicStateVerdict(image, id, 'append') !== 'allowed') return;
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;
     const writer = this.#writers.get(key) ?? { isBusy: false, hasMore: true };
@@ -68,10 +72,10 @@ export class OutboxWriter {
     });
   }
 
-  async #run(writer: Writer, lane: Lane, shard: number): Promise<void> {
+  async #run(writer: Writer, lane: MqttOutboxLane, shard: number): Promise<void> {
     const { coordinators, producerIds, logs, relay } = this.#deps;
     let isRefused = false;
-    for (let written: BatchProducer | undefined; writer.hasMore || written !== undefined;) {
+    for (let written: MqttOutboxProducer | undefined; writer.hasMore || written !== undefined;) {
       const last = writer.producer;
       const producer =
         last && last.epoch < PRODUCER_EPOCH_MAX
@@ -114,14 +118,14 @@ export class OutboxWriter {
 
   async #write(
     topic: LiveTopic,
-    lane: Lane,
-    { id, epoch }: BatchProducer,
-    entries: readonly OutboxEntry[],
+    lane: MqttOutboxLane,
+    { id, epoch }: MqttOutboxProducer,
+    entries: readonly MqttOutboxEntry[],
   ): Promise<void> {
     const { relay, clock } = this.#deps;
     // The topic may have been re-created with fewer partitions since the message was queued.
     const partition = lane.partition % topic.partitions.length;
-    const records = entries.map(({ bytes }) => ({ ...unpackRecord(bytes), partition }));
+    const records = entries.map(({ bytes }) => ({ ...unpackMqttRecord(bytes), partition }));
     const [portion] = splitIntoBatches(topic.name, records, {
       ...relay.producer.layoutOf(topic),
       batchBytes: Infinity,

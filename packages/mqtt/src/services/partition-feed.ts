@@ -10,10 +10,10 @@ import { nextTurn } from '@relevo/base/sleep';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { TopicFilterTrie } from './filter-tree.ts';
-import type { LogChunk, MqttTopicLogs, Partition } from './mqtt-topic-logs.ts';
+import type { LogChunk, MqttTopicLogs, MqttLogPartition } from './mqtt-topic-logs.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
-import { recordToMessage } from './messages.ts';
-import type { Subscriber, Subscription } from './subscription.ts';
+import { recordToMqttMessage } from './messages.ts';
+import type { MqttSubscriber, MqttSubscription } from './subscription.ts';
 
 /**
  * After this many records and subscription matches, a reader yields to the event loop, so that
@@ -26,20 +26,20 @@ export interface PartitionFeedDeps {
   readonly logs: MqttTopicLogs;
   readonly mapping: MqttTopicMapping;
   /** The subscriptions of all sessions on this broker. */
-  readonly subscriptions: TopicFilterTrie<Subscription>;
+  readonly subscriptions: TopicFilterTrie<MqttSubscription>;
 }
 
 interface Cursor {
-  readonly subscriber: Subscriber;
+  readonly subscriber: MqttSubscriber;
   /** The next offset for this subscriber. It is not updated while the subscriber keeps up with the log's end. */
   next: number;
   reader: 'live' | 'waiting' | 'catchingUp';
 }
 
-export class PartitionFeed {
-  readonly partition: Partition;
+export class MqttPartitionFeed {
+  readonly partition: MqttLogPartition;
   readonly #deps: PartitionFeedDeps;
-  readonly #cursors = new Map<Subscriber, Cursor>();
+  readonly #cursors = new Map<MqttSubscriber, Cursor>();
   /** The positions of the subscribers that have fallen behind the log's end, longest waiting first. */
   readonly #behind = new Set<Cursor>();
   readonly #stop = new AbortController();
@@ -47,7 +47,7 @@ export class PartitionFeed {
   #isCatchingUp = false;
 
   /** Starts reading the partition's new records, from its end offset `end`. */
-  constructor(partition: Partition, end: number, deps: PartitionFeedDeps) {
+  constructor(partition: MqttLogPartition, end: number, deps: PartitionFeedDeps) {
     this.partition = partition;
     this.#next = end;
     this.#deps = deps;
@@ -58,7 +58,7 @@ export class PartitionFeed {
     return this.#stop.signal.aborted;
   }
 
-  join(subscriber: Subscriber, next: number): void {
+  join(subscriber: MqttSubscriber, next: number): void {
     const cursor: Cursor = { subscriber, next, reader: 'live' };
     this.#cursors.set(subscriber, cursor);
     this.#place(cursor, next);
@@ -66,7 +66,7 @@ export class PartitionFeed {
   }
 
   /** Removes a subscriber. The feed stops when its last subscriber leaves. */
-  leave(subscriber: Subscriber): void {
+  leave(subscriber: MqttSubscriber): void {
     const cursor = this.#cursors.get(subscriber);
     if (cursor !== undefined) this.#behind.delete(cursor);
     this.#cursors.delete(subscriber);
@@ -74,13 +74,13 @@ export class PartitionFeed {
   }
 
   /** Returns the offset of the subscriber's next record. For an unknown subscriber, that is the next new record. */
-  positionOf(subscriber: Subscriber): number {
+  positionOf(subscriber: MqttSubscriber): number {
     const { reader = 'live', next = 0 } = this.#cursors.get(subscriber) ?? {};
     return reader === 'live' ? Math.max(next, this.#next) : next;
   }
 
   /** Resumes reading the log for a lagging subscriber whose message queue may have room again. */
-  wake(subscriber: Subscriber): void {
+  wake(subscriber: MqttSubscriber): void {
     if (!this.#isCatchingUp && this.#cursors.get(subscriber)?.reader === 'waiting')
       void this.#catchUp();
   }
@@ -132,7 +132,7 @@ export class PartitionFeed {
     const served = this.#readyLaggingCursors().filter(
       ({ next }) => next >= from && next < chunk.next,
     );
-    const tree = new TopicFilterTrie<Subscription>();
+    const tree = new TopicFilterTrie<MqttSubscription>();
     for (const cursor of served) {
       cursor.reader = 'catchingUp';
       for (const subscription of cursor.subscriber.subscriptions.values()) tree.add(subscription);
@@ -153,7 +153,7 @@ export class PartitionFeed {
    */
   #offer(
     records: readonly ConsumedRecord[],
-    tree: TopicFilterTrie<Subscription>,
+    tree: TopicFilterTrie<MqttSubscription>,
     reader: Cursor['reader'],
   ): readonly ConsumedRecord[] {
     const { topic, key: partition } = this.partition;
@@ -168,7 +168,7 @@ export class PartitionFeed {
         matches++;
         const cursor = this.#cursors.get(subscription.subscriber);
         if (cursor?.reader !== reader || offset < cursor.next) return;
-        message ??= recordToMessage(record, name, { topic, partition, offset, timestampMs });
+        message ??= recordToMqttMessage(record, name, { topic, partition, offset, timestampMs });
         if (cursor.subscriber.offer(message, subscription)) return;
         cursor.next = offset;
         cursor.reader = 'waiting';

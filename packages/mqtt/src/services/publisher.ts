@@ -7,8 +7,8 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
-import { checkAllowed } from '@relevo/controller/topics/topic-state';
-import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
+import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
+import type { MqttOutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { Caller } from '@relevo/services/core/caller';
@@ -17,11 +17,11 @@ import type { Relay } from '@relevo/services/relay/relay';
 import type { PublishingConnection, PublishBatcher, PartitionedRecord } from './publish-batcher.ts';
 import type { MqttTopicLogs } from './mqtt-topic-logs.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
-import { packRecord, messageToRecord } from './messages.ts';
-import type { KeyedRecord } from './messages.ts';
+import { packMqttRecord, mqttMessageToRecord } from './messages.ts';
+import type { RecordWithMqttTopic } from './messages.ts';
 import type { MqttRights } from './rights.ts';
-import { callCoordinator } from './session-store.ts';
-import type { SessionStore, SessionStoreDeps } from './session-store.ts';
+import { callMqttSessionCoordinator } from './session-store.ts';
+import type { MqttSessionStore, SessionStoreDeps } from './session-store.ts';
 
 const NO_LIMIT = { topic: '', bytes: Infinity, advice: '' };
 
@@ -47,7 +47,7 @@ export interface PubrelRequest {
   readonly done: () => void;
 }
 
-export class SessionPublisher {
+export class MqttSessionPublisher {
   /** The packet ids of the QoS 2 messages that the client has published, but not yet released with PUBREL. */
   readonly received: Set<number>;
   /** The topic of each QoS 2 message that arrived on this connection and awaits PUBREL, by packet id. */
@@ -55,13 +55,13 @@ export class SessionPublisher {
   readonly #author: PublishingConnection;
   readonly #caller: Caller;
   readonly #clientId: Uint8Array;
-  readonly #store: SessionStore | undefined;
+  readonly #store: MqttSessionStore | undefined;
   readonly #deps: SessionPublisherDeps;
 
   /** `store` is undefined for a session that ends with its connection. */
   constructor(
     author: PublishingConnection & { readonly caller: Caller },
-    store: SessionStore | undefined,
+    store: MqttSessionStore | undefined,
     received: readonly number[],
     deps: SessionPublisherDeps,
   ) {
@@ -93,7 +93,7 @@ export class SessionPublisher {
       const { message, packetId } = request;
       if (message.qos === 2 && this.received.has(packetId)) continue;
       const topic = mapping.topicOf(message.name);
-      const record = messageToRecord(message, this.#clientId);
+      const record = mqttMessageToRecord(message, this.#clientId);
       const placed =
         rights.publishRefusal(this.#caller, message.name, topic) ??
         assignPartition(this.#deps, record, logs.opened(topic) ?? (await logs.open(topic)));
@@ -113,12 +113,12 @@ export class SessionPublisher {
       if (message.qos === 2) {
         // This throws while the topic is being switched over to another cluster. The client is then
         // disconnected, and resends the message there.
-        checkAllowed(this.#deps.image(), placed.topic.id, 'publish', 'publish');
+        checkTopicStateAllows(this.#deps.image(), placed.topic.id, 'publish', 'publish');
         this.received.add(packetId);
         this.#topics.set(packetId, topic);
       }
       if (this.usesOutbox(request))
-        this.#store?.outbox.push(outboxEntry(placed, record, this.#author));
+        this.#store?.outbox.push(mqttOutboxEntry(placed, record, this.#author));
       else direct.push(placed);
     }
     await writes.write(this.#author, direct);
@@ -142,7 +142,7 @@ export class SessionPublisher {
     const { clientId } = this.#caller;
     await this.#store?.save();
     if (group.some(({ kind }) => kind === 'publish'))
-      await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+      await callMqttSessionCoordinator(this.#deps, 'flush', { clientId }, clientId);
   }
 }
 
@@ -153,7 +153,7 @@ export class SessionPublisher {
  */
 export function assignPartition(
   { relay, mapping }: SessionPublisherDeps,
-  record: KeyedRecord,
+  record: RecordWithMqttTopic,
   topic: LiveTopic,
 ): PartitionedRecord | ApiError {
   const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
@@ -181,7 +181,7 @@ export async function schemaViolationError(
   topic: LiveTopic,
 ): Promise<ApiError | undefined> {
   if (message.retain && message.payload.length === 0) return undefined;
-  const record = messageToRecord(message, utf8Encode(caller.clientId));
+  const record = mqttMessageToRecord(message, utf8Encode(caller.clientId));
   const refusal = await relay.payloadChecks.refusalOf(caller, topic, [record]);
   // Throw a retriable error: that closes the connection, so the device sends the message again. If
   // the error were sent as a refusal, the device would treat it as final.
@@ -189,15 +189,15 @@ export async function schemaViolationError(
   return refusal;
 }
 
-export const outboxEntry = (
+export const mqttOutboxEntry = (
   placed: PartitionedRecord,
-  record: KeyedRecord,
+  record: RecordWithMqttTopic,
   { clientId, epoch }: Pick<PublishingConnection, 'clientId' | 'epoch'>,
-): OutboxEntry => ({
+): MqttOutboxEntry => ({
   clientId,
   ...(epoch > 0 && { epoch }),
   topic: placed.topic.name,
   partition: placed.partition,
   recordBytes: placed.record.bytes,
-  bytes: packRecord(record.name, record),
+  bytes: packMqttRecord(record.name, record),
 });

@@ -2,16 +2,16 @@
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { lastRestoreOf, timelineOf } from '@relevo/controller/metadata/topic-image';
-import { splitPartitionKey } from '@relevo/coordination/carried/entries';
-import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
-import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
+import { splitMqttPartitionKey } from '@relevo/coordination/carried/entries';
+import type { MqttPartitionOffsets } from '@relevo/coordination/mqtt/session-calls';
+import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
 
 /** Returns the name with which the topic was created. */
 export const originalTopicName = ({ id, storageName }: StoredTopic): string =>
   storageName.replace(`.${id}`, '');
 
 /** Whether the topic has lost one of `names` by being deleted, and could still be restored under that name. */
-export function mayBeRestored(topic: StoredTopic, names: ReadonlySet<string>): boolean {
+export function isDeletedTopicRestorable(topic: StoredTopic, names: ReadonlySet<string>): boolean {
   if (names.has(topic.deletion ? topic.deletion.name : topic.name))
     return topic.deletion !== undefined;
   return lastRestoreOf(topic) !== undefined && names.has(originalTopicName(topic));
@@ -20,34 +20,38 @@ export function mayBeRestored(topic: StoredTopic, names: ReadonlySet<string>): b
 /** Returns the topic of the partition with this key, also a deleted one that can still be restored. */
 export const topicByPartitionKey = (image: ClusterImage, key: string): StoredTopic | undefined =>
   // The cast is safe: an invalid id is just not found.
-  image.storedTopics.get(splitPartitionKey(key)[0] as Uuid);
+  image.storedTopics.get(splitMqttPartitionKey(key)[0] as Uuid);
 
 /**
  * Returns the offset up to which the deleted partition `deletedKey` and the partition `key` have
  * the same records, because one was restored from a backup of the other. Undefined if they are
  * unrelated.
  */
-export function commonPrefixEnd(
+export function restoredLogCommonEndOffset(
   image: ClusterImage,
   deletedKey: string,
   key: string,
 ): number | undefined {
-  const [id, number] = splitPartitionKey(deletedKey);
-  if (number !== splitPartitionKey(key)[1]) return undefined;
+  const [id, number] = splitMqttPartitionKey(deletedKey);
+  if (number !== splitMqttPartitionKey(key)[1]) return undefined;
   const [deleted, topic] = [
     topicByPartitionKey(image, deletedKey),
     topicByPartitionKey(image, key),
   ];
   if (topic === undefined || (deleted && !deleted.deletion)) return undefined;
   const before = deleted ? timelineOf(deleted) : firstTimeline(id);
-  return forkBetween(before, timelineOf(topic))?.ends[number];
+  return timelineForkBetween(before, timelineOf(topic))?.ends[number];
 }
 
 /** Returns `offsets[key]`. For a partition restored from a backup, it falls back to the offset in the original. */
-export function offsetIn(image: ClusterImage, offsets: Offsets, key: string): number | undefined {
+export function offsetWithRestoreFallback(
+  image: ClusterImage,
+  offsets: MqttPartitionOffsets,
+  key: string,
+): number | undefined {
   if (key in offsets || !lastRestoreOf(topicByPartitionKey(image, key))) return offsets[key];
   const related = Object.entries(offsets).flatMap(([other, offset]) => {
-    const end = commonPrefixEnd(image, other, key);
+    const end = restoredLogCommonEndOffset(image, other, key);
     return end === undefined ? [] : Math.min(offset, end);
   });
   return related.length === 0 ? undefined : Math.max(...related);

@@ -4,7 +4,11 @@
  * reading that partition until the retained message is sent. Subscriptions that block a partition
  * in this way get their retained messages first.
  */
-import type { Offsets, Progress, RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
+import type {
+  MqttPartitionOffsets,
+  MqttDeliveryProgress,
+  RetainedQuery,
+} from '@relevo/coordination/mqtt/session-calls';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { TopicFilterTrie } from './filter-tree.ts';
 
@@ -34,14 +38,14 @@ export class PendingRetainedLookups {
    * `isCompact`, an entry omits the offsets at which its subscription began (`before`) if the
    * previous entry has the same ones. Older brokers cannot read that form.
    */
-  stored(isCompact: boolean): Progress['retained'] {
+  stored(isCompact: boolean): MqttDeliveryProgress['retained'] {
     return [...this.#queries].map(({ filter, after, before }, at, all) =>
       isCompact && before === all[at - 1]?.before ? { filter, after } : { filter, after, before },
     );
   }
 
-  restore(stored: Progress['retained']): void {
-    let before: Offsets = {};
+  restore(stored: MqttDeliveryProgress['retained']): void {
+    let before: MqttPartitionOffsets = {};
     for (const query of stored) this.add({ ...query, before: (before = query.before ?? before) });
   }
 
@@ -65,7 +69,7 @@ export class PendingRetainedLookups {
     for (const query of this.#tree.withFilter(filter)) this.finish(query);
   }
 
-  moveOffsets(move: (offsets: Offsets) => Offsets): void {
+  moveOffsets(move: (offsets: MqttPartitionOffsets) => MqttPartitionOffsets): void {
     for (const query of this.#queries) query.before = move(query.before);
   }
 

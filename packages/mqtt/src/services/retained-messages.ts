@@ -8,10 +8,10 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { decideAction } from '@relevo/controller/topics/topic-state';
+import { topicStateVerdict } from '@relevo/controller/topics/topic-state';
 import type {
-  ScannedTopics,
-  RetainedCalls,
+  RetainedScanTopics,
+  RetainedMessageCalls,
   RetainedMessage,
   RetainedPage,
 } from '@relevo/coordination/mqtt/retained-shard';
@@ -19,10 +19,16 @@ import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import { partitionByKey, partitionsOf } from './mqtt-topic-logs.ts';
-import type { LogChunk, MqttTopicLogs, Partition } from './mqtt-topic-logs.ts';
+import { findPartitionByPartitionKey, partitionsOf } from './mqtt-topic-logs.ts';
+import type { LogChunk, MqttTopicLogs, MqttLogPartition } from './mqtt-topic-logs.ts';
 import type { MqttTopicMapping } from './topic-mapping.ts';
-import { expiresMsOf, isRetained, recordToMessage, packRecord, unpackRecord } from './messages.ts';
+import {
+  mqttMessageExpiresMs,
+  isRetained,
+  recordToMqttMessage,
+  packMqttRecord,
+  unpackMqttRecord,
+} from './messages.ts';
 
 const RETRY_MS = 200;
 /**
@@ -34,7 +40,7 @@ const CHANGES_BYTES = 4 * 1024 * 1024;
 export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly retained: Coordinators<RetainedCalls, ScannedTopics>;
+  readonly retained: Coordinators<RetainedMessageCalls, RetainedScanTopics>;
   readonly logs: MqttTopicLogs;
   readonly mapping: MqttTopicMapping;
 }
@@ -72,7 +78,9 @@ export class RetainedMessages {
     more: readonly string[] = [],
   ): Promise<[RetainedMessagePage, ...RetainedMessagePage[]]> {
     const { retained, image, timers, logger } = this.#deps;
-    const existing = Object.entries(query.before).filter(([key]) => partitionByKey(image(), key));
+    const existing = Object.entries(query.before).filter(([key]) =>
+      findPartitionByPartitionKey(image(), key),
+    );
     try {
       const page = await retained.call('', 'find', {
         ...query,
@@ -93,7 +101,7 @@ export class RetainedMessages {
    * Starts scanning the topics' partitions for retained messages, where no scan is running. It is
    * called every second, which also restarts failed scans.
    */
-  follow({ topicIds, positions, origins }: ScannedTopics): void {
+  follow({ topicIds, positions, origins }: RetainedScanTopics): void {
     const { image, logger } = this.#deps;
     const failed = (error: unknown): void =>
       logger.debug('retained messages were not stored', { reason: messageOf(error) });
@@ -124,25 +132,25 @@ export class RetainedMessages {
   }
 
   /** Whether scanning the topic must wait, because a mirror is replacing its retained messages or truncating it. */
-  #awaitsImport({ topic }: Partition): boolean {
+  #awaitsImport({ topic }: MqttLogPartition): boolean {
     const image = this.#deps.image();
     const id = image.topicsByName.get(topic)?.id;
-    return id !== undefined && decideAction(image, id, 'retain') !== 'allowed';
+    return id !== undefined && topicStateVerdict(image, id, 'retain') !== 'allowed';
   }
 
   #unpack(page: RetainedPage): RetainedMessagePage {
     const messages = page.messages.flatMap((stored) => {
-      const topic = partitionByKey(this.#deps.image(), stored.partition)?.topic;
-      const record = unpackRecord(stored.bytes);
+      const topic = findPartitionByPartitionKey(this.#deps.image(), stored.partition)?.topic;
+      const record = unpackMqttRecord(stored.bytes);
       // A mirror imports messages under the names that its source has mapped to the topic.
       if (topic === undefined || !this.#deps.mapping.carries(topic, record.name)) return [];
-      return [recordToMessage(record, record.name, { ...stored, topic })];
+      return [recordToMqttMessage(record, record.name, { ...stored, topic })];
     });
     return { messages, after: page.after };
   }
 
   async #read(
-    partition: Partition,
+    partition: MqttLogPartition,
     start: number,
     origin: number,
     signal: AbortSignal,
@@ -170,9 +178,9 @@ export class RetainedMessages {
 
   #changesIn(
     { records, next }: LogChunk,
-    { topic, key: partition }: Partition,
+    { topic, key: partition }: MqttLogPartition,
     end: number,
-  ): Pick<RetainedCalls['index'][0], 'changes' | 'to'> {
+  ): Pick<RetainedMessageCalls['index'][0], 'changes' | 'to'> {
     const changes = new Map<string, RetainedMessage | undefined>();
     let size = 0;
     for (const record of records.filter(isRetained)) {
@@ -180,13 +188,13 @@ export class RetainedMessages {
       if (size > CHANGES_BYTES || offset >= end) return { changes, to: offset };
       const name = this.#deps.mapping.nameOf(topic, record);
       if (name === undefined) continue;
-      const message = recordToMessage(record, name, { topic, partition, offset, timestampMs });
+      const message = recordToMqttMessage(record, name, { topic, partition, offset, timestampMs });
       const kept = {
         partition,
         offset,
         timestampMs,
-        expiresMs: expiresMsOf(message),
-        bytes: packRecord(name, record),
+        expiresMs: mqttMessageExpiresMs(message),
+        bytes: packMqttRecord(name, record),
       };
       changes.set(name, message.payload.length === 0 ? undefined : kept);
       size += message.size + kept.bytes.length;

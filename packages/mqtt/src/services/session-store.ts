@@ -5,15 +5,19 @@
 import { ApiError } from '@relevo/base/errors';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
-import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  MQTT_EPOCHS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicStateError } from '@relevo/controller/topics/topic-state';
 import type {
-  Lane,
-  OfConnection,
-  OutboxEntry,
-  Progress,
-  SessionCalls,
+  MqttOutboxLane,
+  MqttConnectionRef,
+  MqttOutboxEntry,
+  MqttDeliveryProgress,
+  MqttSessionCalls,
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { CallRefusal } from '@relevo/coordination/shard';
@@ -31,20 +35,23 @@ const RETRY: RetryPolicy = { initialMs: 200, maxMs: 2_000 };
 
 export interface SessionStoreDeps extends RetryDeps {
   readonly image: () => ClusterImage;
-  readonly coordinators: Coordinators<SessionCalls, Lane>;
+  readonly coordinators: Coordinators<MqttSessionCalls, MqttOutboxLane>;
 }
 
 export interface StorableSession {
-  readonly id: OfConnection;
-  readonly progress: Progress;
+  readonly id: MqttConnectionRef;
+  readonly progress: MqttDeliveryProgress;
   readonly subscriptions: readonly StoredSubscription[];
 }
 
 export const supportsSessionEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
-  levelOf(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
+  finalizedFeatureLevel(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
 
 /** Returns an error if the MQTT sessions that read this topic may not change, as during a cluster switchover. */
-export const sessionFrozenError = (image: ClusterImage, topic: string): CallRefusal | undefined =>
+export const mqttSessionFrozenError = (
+  image: ClusterImage,
+  topic: string,
+): CallRefusal | undefined =>
   topicStateError(
     image,
     image.topicsByName.get(topic)?.id,
@@ -59,12 +66,12 @@ export const sessionLostError = (): ApiError =>
  * Calls the coordinator of a client's session, with retries during a failover and while the
  * coordinator is too busy.
  */
-export function callCoordinator<Kind extends keyof SessionCalls>(
+export function callMqttSessionCoordinator<Kind extends keyof MqttSessionCalls>(
   deps: SessionStoreDeps,
   kind: Kind,
-  request: SessionCalls[Kind][0],
+  request: MqttSessionCalls[Kind][0],
   clientId: string,
-): Promise<SessionCalls[Kind][1]> {
+): Promise<MqttSessionCalls[Kind][1]> {
   const { clock, coordinators } = deps;
   const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
   return retryWhile(
@@ -77,9 +84,9 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
   );
 }
 
-export class SessionStore {
+export class MqttSessionStore {
   /** The QoS 2 messages that the next `save` hands to the session's coordinator, to be written to their topics. */
-  readonly outbox: OutboxEntry[] = [];
+  readonly outbox: MqttOutboxEntry[] = [];
   /** The Relevo topics of the QoS 2 messages for which the client has sent PUBREL since the session was last saved. */
   readonly releasedTopics: string[] = [];
   /**
@@ -122,7 +129,7 @@ export class SessionStore {
       outbox: this.outbox.splice(0),
       releasedTopics: [...new Set(this.releasedTopics.splice(0))],
     };
-    if (!(await callCoordinator(this.#deps, 'save', request, id.clientId)))
+    if (!(await callMqttSessionCoordinator(this.#deps, 'save', request, id.clientId)))
       throw sessionLostError();
   }
 }

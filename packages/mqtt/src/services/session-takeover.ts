@@ -5,13 +5,20 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
-import type { ConnectionId, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
-import { BROKER_LOST, TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
+import type {
+  MqttConnectionId,
+  StoredMqttClient,
+  Will,
+} from '@relevo/coordination/mqtt/session-calls';
+import { BROKER_LOST, MQTT_TAKEOVER_REASON } from '@relevo/coordination/mqtt/session-shard';
 import { willKey } from '@relevo/coordination/mqtt/will-index';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { MQTT_EVICT, MQTT_PROBE } from '@relevo/node/peers/calls/mqtt';
-import { withRetries } from '@relevo/services/core/failover-retries';
-import { callCoordinator, supportsSessionEpochs } from './session-store.ts';
+import {
+  MQTT_EVICT_CONNECTION_CALL,
+  MQTT_PROBE_CONNECTION_CALL,
+} from '@relevo/node/peers/calls/mqtt';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
+import { callMqttSessionCoordinator, supportsSessionEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 import { SESSION_CONFIRMATION_TTL_MS } from './session.ts';
 import type { MqttSession } from './session.ts';
@@ -23,12 +30,12 @@ export interface SessionTakeoverDeps extends SessionStoreDeps {
 }
 
 /** Finds a connection of this broker. It has no session while it is still connecting. */
-type Find = (id: ConnectionId) => { readonly session?: MqttSession } | undefined;
+type Find = (id: MqttConnectionId) => { readonly session?: MqttSession } | undefined;
 
 export class SessionTakeover {
   readonly #deps: SessionTakeoverDeps;
-  readonly #evict: BrokerCall<ConnectionId, void>;
-  readonly #probe: BrokerCall<ConnectionId, 'open' | 'unsure' | 'closed'>;
+  readonly #evict: BrokerCall<MqttConnectionId, void>;
+  readonly #probe: BrokerCall<MqttConnectionId, 'open' | 'unsure' | 'closed'>;
 
   constructor(find: Find, deps: SessionTakeoverDeps) {
     this.#deps = deps;
@@ -38,10 +45,10 @@ export class SessionTakeover {
       find(id)?.session?.receiver?.catchUp?.();
       return find(id);
     };
-    this.#evict = deps.brokerCalls.define(MQTT_EVICT, async (id) =>
-      caughtUp(id)?.session?.end('takenOver', TAKEN_OVER),
+    this.#evict = deps.brokerCalls.define(MQTT_EVICT_CONNECTION_CALL, async (id) =>
+      caughtUp(id)?.session?.end('takenOver', MQTT_TAKEOVER_REASON),
     );
-    this.#probe = deps.brokerCalls.define(MQTT_PROBE, async (id) => {
+    this.#probe = deps.brokerCalls.define(MQTT_PROBE_CONNECTION_CALL, async (id) => {
       const found = caughtUp(id);
       if (found === undefined) return 'closed';
       const { session } = found;
@@ -56,7 +63,7 @@ export class SessionTakeover {
    * saves the session's progress, so that no message is sent twice. If this fails, the session
    * coordinator fences the earlier connection.
    */
-  async evict({ broker, connection }: StoredClient): Promise<void> {
+  async evict({ broker, connection }: StoredMqttClient): Promise<void> {
     if (!this.#isFenced(broker))
       await this.#answer(broker, this.#evict(brokerId(broker), connection));
   }
@@ -65,10 +72,10 @@ export class SessionTakeover {
    * Finds the other clients that have the same will message. They may be the same device under an
    * earlier client id.
    */
-  async clientsWithSameWill(will: Will): Promise<StoredClient[]> {
+  async clientsWithSameWill(will: Will): Promise<StoredMqttClient[]> {
     if (!supportsSessionEpochs(this.#deps)) return [];
     const request = { key: willKey(will) };
-    const found = await withRetries(this.#deps, () =>
+    const found = await withFailoverRetries(this.#deps, () =>
       Promise.all(
         this.#deps.coordinators.callEach('withWill', request, SESSION_CONFIRMATION_TTL_MS),
       ),
@@ -80,26 +87,26 @@ export class SessionTakeover {
    * Waits until the client's will message, if one is due, is in the log. Does nothing if the
    * client's connection is still open.
    */
-  async awaitWill(client: StoredClient): Promise<void> {
+  async awaitWill(client: StoredMqttClient): Promise<void> {
     const { clientId, connection, state } = client;
     if (state === 'connected') {
       if (await this.#isOpen(client)) return;
-      await callCoordinator(
+      await callMqttSessionCoordinator(
         this.#deps,
         'leave',
         { clientId, connection, ...BROKER_LOST },
         clientId,
       );
     }
-    await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+    await callMqttSessionCoordinator(this.#deps, 'flush', { clientId }, clientId);
   }
 
   /**
    * Asks a client's broker whether the connection is still open. Silence counts as closed only if
    * that broker is fenced: one that is slow, or cut off from this broker, keeps its connections.
    */
-  #isOpen({ broker, connection }: StoredClient): Promise<boolean> {
-    return withRetries(this.#deps, async () => {
+  #isOpen({ broker, connection }: StoredMqttClient): Promise<boolean> {
+    return withFailoverRetries(this.#deps, async () => {
       const state = await this.#answer(broker, this.#probe(brokerId(broker), connection));
       if (state === 'unsure' || (state === undefined && !this.#isFenced(broker)))
         throw new ApiError(

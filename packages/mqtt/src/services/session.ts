@@ -9,9 +9,9 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type {
-  OfConnection,
-  Progress,
-  SessionState,
+  MqttConnectionRef,
+  MqttDeliveryProgress,
+  MqttSessionState,
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
@@ -19,18 +19,18 @@ import type { Caller } from '@relevo/services/core/caller';
 import { MqttDeliveries } from './deliveries.ts';
 import type { MessageReceiver } from './deliveries.ts';
 import type {
-  ConnectRequest,
+  MqttConnectRequest,
   DeviceSession,
   DisconnectOptions,
   SubscribeRequest,
 } from './device.ts';
 import { SessionInbox } from './inbox.ts';
-import { SessionPublisher } from './publisher.ts';
+import { MqttSessionPublisher } from './publisher.ts';
 import type { PublishRequest, SessionPublisherDeps, PubrelRequest } from './publisher.ts';
 import {
-  SessionStore,
-  callCoordinator,
-  sessionFrozenError,
+  MqttSessionStore,
+  callMqttSessionCoordinator,
+  mqttSessionFrozenError,
   sessionLostError,
 } from './session-store.ts';
 import type { ProcessStallDetector } from './process-stall-detector.ts';
@@ -55,8 +55,8 @@ const IDLE_SAVE_MS = 60_000;
 export type MqttSessionDeps = SessionPublisherDeps &
   SessionSubscriptionsDeps & { readonly stalls: ProcessStallDetector };
 
-export interface MqttSessionOptions extends ConnectRequest, SessionState {
-  readonly id: OfConnection;
+export interface MqttSessionOptions extends MqttConnectRequest, MqttSessionState {
+  readonly id: MqttConnectionRef;
   readonly caller: Caller;
   readonly isResumed: boolean;
   readonly confirmedMs: number;
@@ -82,7 +82,7 @@ type Request =
   | ({ readonly kind: 'unsubscribe' } & Change<{ readonly filter: string }, boolean>);
 
 export class MqttSession implements DeviceSession {
-  readonly id: OfConnection;
+  readonly id: MqttConnectionRef;
   readonly caller: Caller;
   readonly isResumed: boolean;
   readonly receiveMaximum: number;
@@ -99,8 +99,8 @@ export class MqttSession implements DeviceSession {
   readonly #isPersistent: boolean;
   readonly #onDoubt: MqttSessionOptions['onDoubt'];
   readonly #onClosed: () => void;
-  readonly #store: SessionStore;
-  readonly #publisher: SessionPublisher;
+  readonly #store: MqttSessionStore;
+  readonly #publisher: MqttSessionPublisher;
   readonly #subscriptions: SessionSubscriptions;
   readonly #deliveries: MqttDeliveries;
   readonly #requests: Request[] = [];
@@ -125,8 +125,8 @@ export class MqttSession implements DeviceSession {
     this.#onDoubt = options.onDoubt;
     this.#onClosed = options.onClosed;
     this.inbox = new SessionInbox(this, deps);
-    this.#store = new SessionStore(this, deps);
-    this.#publisher = new SessionPublisher(
+    this.#store = new MqttSessionStore(this, deps);
+    this.#publisher = new MqttSessionPublisher(
       this,
       this.#isPersistent ? this.#store : undefined,
       progress?.received ?? [],
@@ -144,7 +144,7 @@ export class MqttSession implements DeviceSession {
     return this.#closing !== undefined;
   }
 
-  get progress(): Progress {
+  get progress(): MqttDeliveryProgress {
     return {
       ...this.inbox.progress,
       ...this.#deliveries.progress,
@@ -161,7 +161,7 @@ export class MqttSession implements DeviceSession {
   }
 
   /** Restores the stored subscriptions. Call it first; if it fails, discard the session without saving it. */
-  resume(state: SessionState): Promise<void> {
+  resume(state: MqttSessionState): Promise<void> {
     return this.#subscriptions.resume(state);
   }
 
@@ -247,7 +247,7 @@ export class MqttSession implements DeviceSession {
   checkHolds(): void {
     if (!this.#isPersistent || this.isDetached) return;
     const [hold] = this.inbox.topics.flatMap(
-      (topic) => sessionFrozenError(this.#deps.image(), topic) ?? [],
+      (topic) => mqttSessionFrozenError(this.#deps.image(), topic) ?? [],
     );
     if (hold) this.fail(new ApiError(hold.code, hold.message));
   }
@@ -380,7 +380,7 @@ export class MqttSession implements DeviceSession {
     if (this.#isPersistent) await Promise.allSettled([this.#store.save()]);
     this.inbox.close();
     await Promise.allSettled([
-      callCoordinator(this.#deps, 'leave', { ...this.id, ...farewell }, this.clientId),
+      callMqttSessionCoordinator(this.#deps, 'leave', { ...this.id, ...farewell }, this.clientId),
     ]);
     this.#onClosed();
   }

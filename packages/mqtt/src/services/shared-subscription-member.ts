@@ -9,21 +9,21 @@ import type { MessageStream } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { StoredClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type { StoredMqttClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { BrokerStream } from '@relevo/node/peers/broker-calls';
 import type {
   SharedSubscriptionHead,
-  TaggedMessages,
+  SharedSubscriptionBatch,
   DeliveryTags,
 } from '@relevo/node/peers/calls/mqtt';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { MqttDeliveriesOwner } from './deliveries.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
 export interface SharedSubscriptionMemberDeps extends SessionStoreDeps {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly joinShare: BrokerStream<SharedSubscriptionHead, DeliveryTags, TaggedMessages>;
+  readonly joinShare: BrokerStream<SharedSubscriptionHead, DeliveryTags, SharedSubscriptionBatch>;
 }
 
 /**
@@ -32,7 +32,7 @@ export interface SharedSubscriptionMemberDeps extends SessionStoreDeps {
  */
 export function sharedSubscriptionBroker(
   { image, nodeId }: SharedSubscriptionMemberDeps,
-  client: StoredClient | undefined,
+  client: StoredMqttClient | undefined,
 ): BrokerId {
   const broker =
     client?.state === 'connected' ? image().brokers.get(brokerId(client.broker)) : undefined;
@@ -61,7 +61,7 @@ export class SharedSubscriptionMember {
   }
 
   untilJoined(): Promise<void> {
-    return withRetries(this.#deps, async () => {
+    return withFailoverRetries(this.#deps, async () => {
       if (!this.#isJoined)
         throw new ApiError(
           'COORDINATOR_NOT_AVAILABLE',

@@ -8,11 +8,11 @@ import { messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { isSameConnection } from '@relevo/coordination/mqtt/session-shard';
-import { parseSubscription } from '@relevo/domain/mqtt-names';
+import { parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type {
   StoredMqttMessage,
   SharedSubscriptionHead,
-  TaggedMessages,
+  SharedSubscriptionBatch,
   DeliveryTags,
 } from '@relevo/node/peers/calls/mqtt';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
@@ -39,13 +39,13 @@ interface Item {
 }
 
 interface Member extends SharedSubscriptionHead {
-  readonly stream: MessageStream<TaggedMessages>;
+  readonly stream: MessageStream<SharedSubscriptionBatch>;
   /**
    * The messages that this member has been given and has not acknowledged, by the sequence number
    * (tag) that the shared subscription gave them.
    */
   readonly held: Map<number, Item>;
-  readonly unsent: TaggedMessages[number][];
+  readonly unsent: SharedSubscriptionBatch[number][];
   bytes: number;
 }
 
@@ -59,7 +59,7 @@ export class SharedSubscriptions {
 
   serve(
     head: SharedSubscriptionHead,
-    stream: MessageStream<TaggedMessages>,
+    stream: MessageStream<SharedSubscriptionBatch>,
   ): StreamEvents<DeliveryTags> {
     const { name } = head;
     const share =
@@ -163,7 +163,7 @@ class SharedSubscription implements MessageReceiver {
     });
     this.#session = session;
     session.start(this);
-    const { filter = name } = parseSubscription(name) ?? {};
+    const { filter = name } = parseMqttSubscription(name) ?? {};
     session.subscribe(
       [{ filter, qos: 1, noLocal: false, retainAsPublished: false, retainHandling: 2 }],
       () => {

@@ -3,9 +3,9 @@
  * and a `SharedSubscriptionMember` serves each shared one.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
-import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
-import { parseSubscription } from '@relevo/domain/mqtt-names';
+import type { ReportStateHeapBytes, StateMemoryBudgets } from '@relevo/base/state-budgets';
+import type { MqttSessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import { parseMqttSubscription } from '@relevo/domain/mqtt-names';
 import type { Qos } from '@relevo/node/peers/calls/mqtt';
 import type { AccessControl } from '@relevo/services/core/access';
 import { isSysFilter } from './sys-topics.ts';
@@ -23,7 +23,7 @@ const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
 export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
 
 export interface SessionSubscriptionsDeps extends MqttDeliveriesDeps, SharedSubscriptionMemberDeps {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly access: AccessControl;
 }
 
@@ -32,7 +32,7 @@ export const isSharedSubscription = (filter: string): boolean => filter.startsWi
 export class SessionSubscriptions {
   readonly #owner: MqttDeliveriesOwner;
   readonly #deps: SessionSubscriptionsDeps;
-  readonly #reportSizes: ReportSizes;
+  readonly #reportSizes: ReportStateHeapBytes;
   #members: readonly SharedSubscriptionMember[] = [];
 
   constructor(owner: MqttDeliveriesOwner, deps: SessionSubscriptionsDeps) {
@@ -52,7 +52,7 @@ export class SessionSubscriptions {
     ];
   }
 
-  async resume({ subscriptions: all, progress }: SessionState): Promise<void> {
+  async resume({ subscriptions: all, progress }: MqttSessionState): Promise<void> {
     const subscriptions = all.filter(({ filter }) => !isSharedSubscription(filter));
     const ends = await this.#deps.logs.ends(this.#topicsOf(subscriptions));
     this.#owner.inbox.resume({ subscriptions, progress }, ends);
@@ -149,7 +149,7 @@ export class SessionSubscriptions {
   #refusal(request: { readonly filter: string }): ApiError | undefined {
     const { access, rights, mapping } = this.#deps;
     const { caller } = this.#owner;
-    const { group, filter = request.filter } = parseSubscription(request.filter) ?? {};
+    const { group, filter = request.filter } = parseMqttSubscription(request.filter) ?? {};
     const ofGroup =
       group === undefined ? undefined : access.refusal(caller, 'takeJobs', 'group', group);
     return ofGroup ?? rights.subscribeRefusal(caller, filter, mapping.targetsOf(filter));

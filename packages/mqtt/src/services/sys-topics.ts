@@ -2,12 +2,15 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { TimerHandle } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
-import type { ScannedTopics, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
-import { filtersOverlap } from '@relevo/domain/mqtt-names';
+import type {
+  RetainedScanTopics,
+  RetainedMessageCalls,
+} from '@relevo/coordination/mqtt/retained-shard';
+import { mqttFiltersOverlap } from '@relevo/domain/mqtt-names';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { MqttTopicMapping } from './topic-mapping.ts';
-import { recordToMessage, messageToRecord } from './messages.ts';
+import { recordToMqttMessage, mqttMessageToRecord } from './messages.ts';
 import { supportsSessionEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
@@ -24,7 +27,7 @@ export type MqttTraffic = Record<
 
 export interface SysTopicsDeps extends SessionStoreDeps {
   readonly nodeId: number;
-  readonly retained: Coordinators<RetainedCalls, ScannedTopics>;
+  readonly retained: Coordinators<RetainedMessageCalls, RetainedScanTopics>;
   readonly mapping: MqttTopicMapping;
   readonly devices: () => readonly { readonly subscriptionCount: number }[];
 }
@@ -34,7 +37,7 @@ export interface SysTopicWatcher {
 }
 
 export const isSysFilter = ({ filter }: { readonly filter: string }): boolean =>
-  filter.startsWith('$SYS/') && filtersOverlap(filter, `${PREFIX}#`);
+  filter.startsWith('$SYS/') && mqttFiltersOverlap(filter, `${PREFIX}#`);
 
 export class SysTopics {
   readonly traffic: MqttTraffic = {
@@ -111,11 +114,11 @@ export class SysTopics {
     return Object.entries(values).flatMap(([key, value]) => {
       if (value === undefined) return [];
       const name = PREFIX + key;
-      const record = messageToRecord(
+      const record = mqttMessageToRecord(
         { name, payload: utf8Encode(String(value)), qos: 0, retain: true },
         new Uint8Array(),
       );
-      return recordToMessage(record, name, {
+      return recordToMqttMessage(record, name, {
         topic: mapping.topicOf(name),
         partition: '',
         offset: 0,

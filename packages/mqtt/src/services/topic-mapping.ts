@@ -1,6 +1,6 @@
 /** Maps MQTT topic names to the Relevo topics and partitions that store their messages. */
 import { utf8Encode, utf8Length } from '@relevo/base/bytes';
-import { filterCovers, isMqttName, filtersOverlap } from '@relevo/domain/mqtt-names';
+import { mqttFilterCovers, isMqttName, mqttFiltersOverlap } from '@relevo/domain/mqtt-names';
 import type { MqttTopicRule } from '@relevo/node/config/mqtt-config';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { partitionForKey } from '@relevo/record/murmur2';
@@ -39,8 +39,8 @@ export class MqttTopicMapping {
   targetsOf(filter: string): string[] {
     const topics = new Set<string>();
     for (const rule of this.#rules) {
-      if (filtersOverlap(rule.filter, filter)) topics.add(rule.topic);
-      if (filterCovers(rule.filter, filter)) return [...topics];
+      if (mqttFiltersOverlap(rule.filter, filter)) topics.add(rule.topic);
+      if (mqttFilterCovers(rule.filter, filter)) return [...topics];
     }
     return [...topics.add(DEFAULT_TOPIC)];
   }
@@ -51,7 +51,7 @@ export class MqttTopicMapping {
    * stored before a mapping rule was added.
    */
   topicsOf(filter: string): string[] {
-    const rules = this.#rules.filter((rule) => filtersOverlap(rule.filter, filter));
+    const rules = this.#rules.filter((rule) => mqttFiltersOverlap(rule.filter, filter));
     return [...new Set([...rules.map(({ topic }) => topic), DEFAULT_TOPIC])];
   }
 
@@ -79,7 +79,7 @@ export class MqttTopicMapping {
   }
 
   #ruleOf(name: string): MqttTopicRule | undefined {
-    return this.#rules.find(({ filter }) => filterCovers(filter, name));
+    return this.#rules.find(({ filter }) => mqttFilterCovers(filter, name));
   }
 
   /** Whether a record of `topic` may be delivered under this MQTT name. */
@@ -87,7 +87,7 @@ export class MqttTopicMapping {
     return (
       isMqttName(name) &&
       (topic === DEFAULT_TOPIC ||
-        this.#rules.some((rule) => rule.topic === topic && filterCovers(rule.filter, name)))
+        this.#rules.some((rule) => rule.topic === topic && mqttFilterCovers(rule.filter, name)))
     );
   }
 }

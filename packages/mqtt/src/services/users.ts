@@ -1,10 +1,14 @@
 /** Tells MQTT session coordinators whether a user has a password or was deleted, from the cluster metadata. */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  USER_OWNERSHIP_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import { credentialKey } from '@relevo/controller/parts/security';
-import type { SessionOwner } from '@relevo/coordination/mqtt/session-calls';
+import type { MqttSessionOwner } from '@relevo/coordination/mqtt/session-calls';
 import type { UserCatalog } from '@relevo/coordination/mqtt/session-owners';
 
 export const userCatalog = (image: () => ClusterImage): UserCatalog => ({
@@ -12,8 +16,8 @@ export const userCatalog = (image: () => ClusterImage): UserCatalog => ({
   hasPassword: (user) => hasPassword(image(), user),
 });
 
-export const sessionOwner = (image: ClusterImage, user: string): SessionOwner =>
-  levelOf(image.features, METADATA_VERSION) < OWNERS_LEVEL
+export const sessionOwner = (image: ClusterImage, user: string): MqttSessionOwner =>
+  finalizedFeatureLevel(image.features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL
     ? { user }
     : { user, userEpoch: userEpoch(image, user), hadPassword: hasPassword(image, user) };
 

@@ -4,10 +4,10 @@
  */
 import { RestorePointCatalog, unreadablePointSummary } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
-import { listFolders, planFolderRelease } from '@relevo/archive/folders';
+import { listClusterFolders, planFolderRelease } from '@relevo/archive/folders';
 import { CLUSTERS_FOLDER } from '@relevo/archive/keys';
 import { totalEntryBytes } from '@relevo/archive/manifest';
-import { isMissingOrDamaged, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { isObjectMissingOrDamaged, storeUnavailableError } from '@relevo/archive/archive-objects';
 import { verifyRestorePointStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { withConnectLatency } from '@relevo/base/connect-latency';
@@ -29,15 +29,15 @@ import type { NodeComponent } from '../component.ts';
 import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
 import { BackupManager } from './backup-manager.ts';
 import { diskErasureBlockers } from './disk-holds.ts';
-import { lastCompletePoint } from './partial-points.ts';
+import { lastCompleteRestorePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
 import type { RemoteOnlyRecords } from './reset-plan.ts';
 import { restoreCluster, restoreTopic } from './restores.ts';
 import {
-  LATEST_POINT,
+  LATEST_RESTORE_POINT,
   findRestorePoint,
   imageAtRestorePoint,
-  pointNotFoundError,
+  restorePointNotFoundError,
   pinnedTopicIds,
   restorePointsWithTopic,
 } from './stored-points.ts';
@@ -117,7 +117,7 @@ export class ArchiveController implements NodeComponent {
         return keeper.reset(acceptLoss || isStoreLost);
       }),
       this.#withStore(methods.listFolders, async (_, generation) => ({
-        folders: await listFolders(objects, { generation, nowMs: deps.clock.wallMs() }),
+        folders: await listClusterFolders(objects, { generation, nowMs: deps.clock.wallMs() }),
       })),
       this.#withStore(methods.releaseFolder, (request, generation) =>
         this.#release(request, generation),
@@ -156,15 +156,15 @@ export class ArchiveController implements NodeComponent {
   ): Promise<AnswerOf<'verifyPoint'>> {
     const deps = this.#deps;
     const { health, last } = this.#backups;
-    const whole = point === LATEST_POINT ? lastCompletePoint(deps) : undefined;
-    if (point === LATEST_POINT && last && !whole)
-      throw pointNotFoundError('this cluster has only partial points');
+    const whole = point === LATEST_RESTORE_POINT ? lastCompleteRestorePoint(deps) : undefined;
+    if (point === LATEST_RESTORE_POINT && last && !whole)
+      throw restorePointNotFoundError('this cluster has only partial points');
     const id = whole?.id ?? point;
     let head: RestorePointHead;
     try {
       head = await findRestorePoint(deps, id);
     } catch (error) {
-      if (!isMissingOrDamaged(error)) throw error;
+      if (!isObjectMissingOrDamaged(error)) throw error;
       await health.noteDamaged(id, []);
       return {
         point: unreadablePointSummary(id),

@@ -60,5 +60,5 @@ export class ArchiveTasks {
 }
 
 /** Returns the age of a timestamp. One in the future counts as old too, so it cannot postpone a task for long. */
-export const ageOf = ({ clock }: Pick<Ports, 'clock'>, wallMs: number): number =>
+export const absoluteTimestampAgeMs = ({ clock }: Pick<Ports, 'clock'>, wallMs: number): number =>
   Math.abs(clock.wallMs() - wallMs);

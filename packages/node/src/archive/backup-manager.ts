@@ -3,38 +3,38 @@
  * expire, and collects garbage.
  */
 import {
-  isCompletePoint,
+  isCompleteRestorePoint,
   restorePointSortKey,
   unreadablePointSummary,
 } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
-import { collectGarbage } from '@relevo/archive/garbage-collection';
+import { collectArchiveGarbage } from '@relevo/archive/garbage-collection';
 import type { GarbageCollectionResult } from '@relevo/archive/garbage-collection';
-import { pointsFolder, randomHex } from '@relevo/archive/keys';
-import { storeUnavailableError, undefinedIfLost } from '@relevo/archive/archive-objects';
+import { restorePointsFolder, randomHex } from '@relevo/archive/keys';
+import { storeUnavailableError, undefinedIfObjectLost } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { withConnectLatency } from '@relevo/base/connect-latency';
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
-import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
+import type { Counter, MetricMeasurement, TimerHandle } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
 import {
   ARCHIVE_LEVEL,
   METADATA_VERSION,
-  supportsStoreUpkeep,
-  levelOf,
+  supportsObjectStoreUpkeep,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
+import type { ArchiveChange, RestorePointChange } from '@relevo/controller/parts/archive';
 import { expiredRestorePoints } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { ArchiveTasks, ageOf } from './archive-tasks.ts';
+import { ArchiveTasks, absoluteTimestampAgeMs } from './archive-tasks.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
 import { makeRestorePoint } from './make-restore-point.ts';
 import type { RestorePointRequest } from './make-restore-point.ts';
-import { lastCompletePoint, partialPointWarnings } from './partial-points.ts';
+import { lastCompleteRestorePoint, partialRestorePointWarnings } from './partial-points.ts';
 import { RestorePointAges } from './restore-point-ages.ts';
 import { RestorePointQueue } from './restore-point-queue.ts';
 import { ObjectStoreHealth } from './object-store-health.ts';
@@ -122,7 +122,7 @@ export class BackupManager {
       metrics.measure(
         name,
         `${help} Only on the active controller of a cluster with a store.`,
-        (): Measured[] => {
+        (): MetricMeasurement[] => {
           const value = controller.isActive() && deps.objects.location ? read() : undefined;
           return value === undefined ? [] : [{ value }];
         },
@@ -137,16 +137,17 @@ export class BackupManager {
       'relevo_backup_last_point_age_seconds',
       'The age of the last restore point, while regular ones are expected.',
       () =>
-        this.#expectedMs && ageOf(this.#deps, this.lastComplete?.timeMs ?? this.#expectedMs) / 1000,
+        this.#expectedMs &&
+        absoluteTimestampAgeMs(this.#deps, this.lastComplete?.timeMs ?? this.#expectedMs) / 1000,
     );
   }
 
-  get last(): PointChange | undefined {
+  get last(): RestorePointChange | undefined {
     return [...this.#deps.image().points.values()].at(-1);
   }
 
-  get lastComplete(): PointChange | undefined {
-    return lastCompletePoint(this.#deps);
+  get lastComplete(): RestorePointChange | undefined {
+    return lastCompleteRestorePoint(this.#deps);
   }
 
   get problems(): string[] {
@@ -154,7 +155,9 @@ export class BackupManager {
       ...this.#tasks.problems,
       ...this.health.problems,
       ...this.#holds.problems,
-      ...(this.#published && this.last?.isPartial ? partialPointWarnings(this.#published) : []),
+      ...(this.#published && this.last?.isPartial
+        ? partialRestorePointWarnings(this.#published)
+        : []),
       ...(this.#keptFor ? [`the last collection has left garbage: ${this.#keptFor}`] : []),
       ...[...this.#undeletable.values()]
         .slice(0, 1)
@@ -206,7 +209,7 @@ export class BackupManager {
 
   /**
    * Runs a round of garbage collection, which deletes unreferenced objects from the object store.
-   * `erased` lists topics whose records must be removed at once. See `collectGarbage`.
+   * `erased` lists topics whose records must be removed at once. See `collectArchiveGarbage`.
    */
   collect(erased?: readonly string[]): Promise<GarbageCollectionResult> {
     const { logger } = this.#deps;
@@ -219,12 +222,14 @@ export class BackupManager {
         strays,
         purged: image.deletedTopics,
         hasTopic: (topicId: string): boolean => image.storedTopics.has(uuid(topicId)),
-        erasesInPlace: !supportsStoreUpkeep(image),
+        erasesInPlace: !supportsObjectStoreUpkeep(image),
       };
-      const collected = await collectGarbage(this.#deps, roots, erased).catch((error: unknown) => {
-        this.#isSwept = false;
-        throw error;
-      });
+      const collected = await collectArchiveGarbage(this.#deps, roots, erased).catch(
+        (error: unknown) => {
+          this.#isSwept = false;
+          throw error;
+        },
+      );
       this.#isSwept = true;
       this.#undeletable.clear();
       this.#keptFor = collected.problem;
@@ -241,7 +246,8 @@ export class BackupManager {
     const { timers, clock, controller, image } = this.#deps;
     this.#timer = timers.after(TICK_MS, this.#tick);
     const isOn =
-      controller.isActive() && levelOf(image().features, METADATA_VERSION) >= ARCHIVE_LEVEL;
+      controller.isActive() &&
+      finalizedFeatureLevel(image().features, METADATA_VERSION) >= ARCHIVE_LEVEL;
     // Do not back up a cluster that has no topics yet. It may be about to be restored, and its
     // empty backups could be mistaken for the real ones in the same object store.
     const isExpected =
@@ -261,7 +267,7 @@ export class BackupManager {
 
   get #isPointDue(): boolean {
     if (this.#expectedMs === undefined || !this.#deps.image().archive) return false;
-    return ageOf(this.#deps, this.last?.timeMs ?? -Infinity) >= this.#intervalMs;
+    return absoluteTimestampAgeMs(this.#deps, this.last?.timeMs ?? -Infinity) >= this.#intervalMs;
   }
 
   get #isRoundDue(): boolean {
@@ -271,16 +277,17 @@ export class BackupManager {
   get #isRoundOver(): boolean {
     const { image, settings } = this.#deps;
     return (
-      ageOf(this.#deps, image().archive?.roundMs ?? 0) >= settings.current['archive.gc.interval.ms']
+      absoluteTimestampAgeMs(this.#deps, image().archive?.roundMs ?? 0) >=
+      settings.current['archive.gc.interval.ms']
     );
   }
 
-  get #unpublished(): PointChange | undefined {
+  get #unpublished(): RestorePointChange | undefined {
     const { last } = this;
     return last?.id === this.#published?.id ? undefined : last;
   }
 
-  #expired(): PointChange[] {
+  #expired(): RestorePointChange[] {
     const { expiry, settings } = this.#deps;
     const points = this.#ages.points();
     return expiredRestorePoints(
@@ -334,7 +341,7 @@ export class BackupManager {
     const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
     const allowPartial =
       wish.allowPartial &&
-      supportsStoreUpkeep(this.#deps.image()) &&
+      supportsObjectStoreUpkeep(this.#deps.image()) &&
       failingMs >= withConnectLatency(this.#deps, PARTIAL_AFTER_MS);
     try {
       await this.#checked();
@@ -344,7 +351,7 @@ export class BackupManager {
         { ...wish, allowPartial },
         this.#publishedOrderMs,
       );
-      if (isCompletePoint(head)) this.#failingSinceMs = undefined;
+      if (isCompleteRestorePoint(head)) this.#failingSinceMs = undefined;
       await this.#deps.catalog.publish(head);
       this.#published = head.point;
       this.#publishedOrderMs = restorePointSortKey(head);
@@ -361,7 +368,7 @@ export class BackupManager {
     const last = this.#unpublished;
     if (last === undefined) return;
     // If the previous backup is damaged, skip it: throwing would prevent all further backups.
-    const head = await undefinedIfLost(catalog.headAt(last.head));
+    const head = await undefinedIfObjectLost(catalog.headAt(last.head));
     if (head !== undefined) await catalog.publishOnce(head);
     this.#published = head?.point ?? unreadablePointSummary(last.id);
     this.#publishedOrderMs = head ? restorePointSortKey(head) : last.timeMs;
@@ -425,14 +432,14 @@ export class BackupManager {
     const { objects, catalog, controller, image, settings } = this.#deps;
     const { 'backup.retention.ms': retentionMs, 'archive.gc.interval.ms': roundMs } =
       settings.current;
-    const ids = await objects.names(pointsFolder(generation));
+    const ids = await objects.names(restorePointsFolder(generation));
     await controller.confirmed();
     const { points } = image();
     const strays: RestorePointHead[] = [];
     for (const id of ids.filter((one) => !points.has(one))) {
-      const head = await undefinedIfLost(catalog.published(generation, id));
+      const head = await undefinedIfObjectLost(catalog.published(generation, id));
       if (head === undefined) continue;
-      const ageMs = ageOf(this.#deps, head.point.timeMs);
+      const ageMs = absoluteTimestampAgeMs(this.#deps, head.point.timeMs);
       if (ageMs < roundMs) {
         throw storeUnavailableError(
           `another cluster has put the point ${id} into the folder ${generation}, so nothing is deleted there: stop ` +

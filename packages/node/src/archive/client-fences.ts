@@ -3,9 +3,9 @@
  * must be fenced. This file appends records that fence them to the backups of `__consumer_offsets`
  * and `__transaction_state`, so the coordinators load those records before they serve any client.
  */
-import { inParallel, isMissingOrDamaged } from '@relevo/archive/archive-objects';
-import type { ObjectBuilder } from '@relevo/archive/archive-objects';
-import { addBlock } from '@relevo/archive/range-writer';
+import { inParallel, isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
+import type { ArchiveObjectBuilder } from '@relevo/archive/archive-objects';
+import { addBatchBlockToObject } from '@relevo/archive/range-writer';
 import { leaderEpoch, offset, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { RestoredGroups, fenceProducers } from '@relevo/coordination/restore-fences';
@@ -18,7 +18,7 @@ import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { groupSettingsOf } from '../config/group-config.ts';
 import { ImageTopicCatalog } from '../coordinators/image-catalog.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { committingProducersIn, replayBackup } from './stored-points.ts';
+import { committingProducerIdsInTable, replayCoordinatorBackup } from './stored-points.ts';
 
 /** The records that fence old clients after a restore are written in batches of about this size. */
 const BATCH_BYTES = 256 * 1024;
@@ -47,21 +47,21 @@ export async function buildFencingRecords(
     try {
       if (topic.name === TRANSACTIONS_TOPIC) {
         const table = new TransactionTable();
-        await replayBackup(deps, backup, table);
+        await replayCoordinatorBackup(deps, backup, table);
         records.set(backup, fenceProducers(table, wallMs));
-        committed = committed?.concat(committingProducersIn(table));
+        committed = committed?.concat(committingProducerIdsInTable(table));
       } else if (topic.name === GROUPS_TOPIC) {
         const groups = new RestoredGroups(
           groupSettingsOf(deps.settings.current),
           new ImageTopicCatalog(() => source),
         );
-        await replayBackup(deps, backup, groups);
+        await replayCoordinatorBackup(deps, backup, groups);
         records.set(backup, [...groups.fenceMembers(wallMs)]);
       }
     } catch (error) {
       // If this partition's backup is damaged, only warn, so that the other partitions can still be
       // restored.
-      if (!isMissingOrDamaged(error)) throw error;
+      if (!isObjectMissingOrDamaged(error)) throw error;
       if (topic.name === TRANSACTIONS_TOPIC) committed = undefined;
       warnings.push(
         `the clients of ${topic.name}-${backup.partition} are not fenced, so stop them before you repair this: ${error.message}`,
@@ -72,11 +72,11 @@ export async function buildFencingRecords(
 }
 
 /** Returns a partition's backup with `records` appended. Their bytes go into `object`, which the caller uploads. */
-export function backupWithRecords(
+export function appendRecordsToBackup(
   { clock, crc32c }: ArchiveDeps,
   backup: PartitionBackup,
   records: readonly CoordinatorRecord[],
-  object: ObjectBuilder,
+  object: ArchiveObjectBuilder,
 ): PartitionBackup {
   const wallMs = clock.wallMs();
   const builder = new BatchBuilder(1024);
@@ -87,7 +87,11 @@ export function backupWithRecords(
     if (builder.sizeInBytes < BATCH_BYTES && at < records.length - 1) continue;
     const place = { baseOffset: offset(endOffset), leaderEpoch: leaderEpoch(backup.leaderEpoch) };
     const batches = builder.build(place, crc32c);
-    const block = addBlock(object, { startOffset: endOffset, batches, aborted: [] }, wallMs);
+    const block = addBatchBlockToObject(
+      object,
+      { startOffset: endOffset, batches, aborted: [] },
+      wallMs,
+    );
     tail.push(block);
     endOffset = block.endOffset;
   }

@@ -4,12 +4,12 @@
  * deleted.
  */
 import { inParallel, storeUnavailableError } from '@relevo/archive/archive-objects';
-import { firstDamage, verifyUploadedRange } from '@relevo/archive/verify-upload';
-import type { VerifiedSpan, OffsetSpan } from '@relevo/archive/verify-upload';
+import { firstUploadDamage, verifyUploadedRange } from '@relevo/archive/verify-upload';
+import type { VerifiedUploadSpan, OffsetSpan } from '@relevo/archive/verify-upload';
 import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER, uuid } from '@relevo/base/ids';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
-import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { DamagedSpan, Extent } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -94,7 +94,7 @@ export class DamagedRanges {
   async #remainderOf(span: DamagedSpan): Promise<DamagedSpan | undefined> {
     if (!this.#isNeeded(span)) return undefined;
     const localStart = span.isLost ? span.endOffset : await this.#repair(span);
-    const pointer = pointerOf(this.#deps.image(), uuid(span.topicId), span.partition);
+    const pointer = archivePointerOf(this.#deps.image(), uuid(span.topicId), span.partition);
     const lost = await lostPartOf(this.#deps, pointer.manifest, {
       startOffset: Math.max(span.startOffset, pointer.startOffset),
       endOffset: Math.min(span.endOffset, localStart),
@@ -129,9 +129,11 @@ export class DamagedRanges {
   }
 
   #isNeeded({ topicId, partition, startOffset, endOffset }: DamagedSpan): boolean {
-    const pointer = pointerOf(this.#deps.image(), uuid(topicId), partition);
+    const pointer = archivePointerOf(this.#deps.image(), uuid(topicId), partition);
     return (
-      hasRemotePart(pointer) && endOffset > pointer.startOffset && startOffset < pointer.endOffset
+      hasRemoteOnlyRecords(pointer) &&
+      endOffset > pointer.startOffset &&
+      startOffset < pointer.endOffset
     );
   }
 }
@@ -145,11 +147,13 @@ async function lostPartOf(
   { objects }: ArchiveDeps,
   manifest: Extent | undefined,
   span: OffsetSpan & { readonly limit: number },
-): Promise<VerifiedSpan | undefined> {
-  const first = await firstDamage({ objects }, manifest, span);
+): Promise<VerifiedUploadSpan | undefined> {
+  const first = await firstUploadDamage({ objects }, manifest, span);
   if (first === undefined) return undefined;
   let { endOffset } = span;
-  if (!(await firstDamage({ objects }, manifest, { startOffset: endOffset - 1, endOffset }))) {
+  if (
+    !(await firstUploadDamage({ objects }, manifest, { startOffset: endOffset - 1, endOffset }))
+  ) {
     let last = first;
     for await (const next of verifyUploadedRange({ objects }, manifest, span))
       if (next.problem) last = next;

@@ -1,5 +1,9 @@
 /** Lists the reasons why deleted records may stay on the brokers' disks for longer than `erasure.deadline.ms`. */
-import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  ERASURE_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 
@@ -10,7 +14,7 @@ export function diskErasureBlockers(
   answers: ReadonlyMap<number, BrokerUploads>,
 ): string[] {
   if (deadlineMs < 0) return [];
-  if (levelOf(image.features, METADATA_VERSION) < ERASURE_LEVEL)
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < ERASURE_LEVEL)
     return [
       `erasure: it needs ${METADATA_VERSION} ${ERASURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
     ];

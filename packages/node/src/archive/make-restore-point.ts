@@ -10,7 +10,7 @@
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
 import { metadataFolder, newRestorePointId, uniqueObjectKey } from '@relevo/archive/keys';
 import { totalEntryBytes } from '@relevo/archive/manifest';
-import { ObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { ArchiveObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { withConnectLatency } from '@relevo/base/connect-latency';
 import { messageOf } from '@relevo/base/errors';
@@ -28,7 +28,7 @@ import {
   PointTopicsCodec,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
-import { encodeSnapshot } from '../metadata/record-codec.ts';
+import { encodeMetadataSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { stalePartitionBackups } from './partial-points.ts';
 import { currentRetentionLimits } from './retention-limits.ts';
@@ -74,12 +74,17 @@ export async function makeRestorePoint(
     : new Map<string, PartitionBackup>();
 
   const { generation } = scope;
-  const object = new ObjectBuilder(
+  const object = new ArchiveObjectBuilder(
     uniqueObjectKey(metadataFolder(generation) + id, scope, random),
     crc32c,
   );
   const mirrors = cipher === undefined ? redactedMirrors(image) : image.mirrors;
-  const snapshot = encodeSnapshot({ ...image, mirrors, points: new Map(), pointers: new Map() });
+  const snapshot = encodeMetadataSnapshot({
+    ...image,
+    mirrors,
+    points: new Map(),
+    pointers: new Map(),
+  });
   const all = [...image.topicsById.values()];
   const topics = all.filter(({ internal }) => !internal);
   const names = new Map(all.map((topic) => [topic.id, topic.name]));

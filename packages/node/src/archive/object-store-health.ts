@@ -6,9 +6,9 @@
 import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { withConnectLatency } from '@relevo/base/connect-latency';
 import { uuid } from '@relevo/base/ids';
-import { supportsStoreUpkeep } from '@relevo/controller/cluster/features';
-import { pointerOf } from '@relevo/controller/parts/archive';
-import type { PointChange } from '@relevo/controller/parts/archive';
+import { supportsObjectStoreUpkeep } from '@relevo/controller/cluster/features';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
+import type { RestorePointChange } from '@relevo/controller/parts/archive';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import { partitionPlace } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
@@ -17,12 +17,12 @@ import type {
   PartitionPlace,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { ageOf } from './archive-tasks.ts';
+import { absoluteTimestampAgeMs } from './archive-tasks.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
 import { DamagedRanges } from './damaged-ranges.ts';
 import { archivePointerEdit } from './pointer-edits.ts';
-import { readPartitionBackups, scrubBackupTails, scrubUploads } from './scrubbing.ts';
-import type { ScrubResult } from './scrubbing.ts';
+import { readPartitionBackups, scrubBackupTails, scrubArchivedRecords } from './scrubbing.ts';
+import type { ArchiveScrubResult } from './scrubbing.ts';
 
 /** A cluster writes regular heartbeats to the object store, and counts as dead after missing this many. */
 const MISSED_HEARTBEATS = 3;
@@ -86,7 +86,7 @@ export class ObjectStoreHealth {
       task(
         'ask the brokers for damage',
         () =>
-          ageOf(this.#deps, this.#askedMs) >=
+          absoluteTimestampAgeMs(this.#deps, this.#askedMs) >=
           Math.min(this.#heartbeatMs, deps.settings.current['archive.gc.interval.ms']),
         () => this.#askBrokers(),
       ),
@@ -141,7 +141,7 @@ export class ObjectStoreHealth {
       : undefined;
   }
 
-  get #lastPoint(): PointChange | undefined {
+  get #lastPoint(): RestorePointChange | undefined {
     return [...this.#deps.image().points.values()].at(-1);
   }
 
@@ -180,13 +180,16 @@ export class ObjectStoreHealth {
   }
 
   #isHeartbeatDue({ written, damage, damagedPoint }: State): boolean {
-    if (!supportsStoreUpkeep(this.#deps.image())) return false;
+    if (!supportsObjectStoreUpkeep(this.#deps.image())) return false;
     if (written === undefined) return true;
     const hasNews =
       written.damage !== damage.spans ||
       written.damagedPoint !== damagedPoint ||
       written.aliveUntilMs - written.timeMs !== MISSED_HEARTBEATS * this.#heartbeatMs;
-    return ageOf(this.#deps, written.timeMs) >= (hasNews ? HEARTBEAT_PAUSE_MS : this.#heartbeatMs);
+    return (
+      absoluteTimestampAgeMs(this.#deps, written.timeMs) >=
+      (hasNews ? HEARTBEAT_PAUSE_MS : this.#heartbeatMs)
+    );
   }
 
   async #writeHeartbeat(state: State): Promise<void> {
@@ -214,7 +217,8 @@ export class ObjectStoreHealth {
   #isScrubDue({ scrubCursor, scrubBeganMs }: State): boolean {
     const intervalMs = this.#deps.settings.current['archive.scrub.interval.ms'];
     return (
-      intervalMs > 0 && (scrubCursor !== undefined || ageOf(this.#deps, scrubBeganMs) >= intervalMs)
+      intervalMs > 0 &&
+      (scrubCursor !== undefined || absoluteTimestampAgeMs(this.#deps, scrubBeganMs) >= intervalMs)
     );
   }
 
@@ -222,7 +226,7 @@ export class ObjectStoreHealth {
     const { clock, logger } = this.#deps;
     if (state.scrubCursor === undefined) state.scrubBeganMs = clock.wallMs();
     state.scrubCursor ??= partitionPlace();
-    for await (const read of scrubUploads(this.#deps, state.scrubCursor)) {
+    for await (const read of scrubArchivedRecords(this.#deps, state.scrubCursor)) {
       if (!(await this.#scrubbed(state, read))) return;
       state.scrubCursor = {
         topicId: read.topicId,
@@ -243,11 +247,13 @@ export class ObjectStoreHealth {
       if (!(await this.#scrubbed(state, read))) return;
     }
     state.scrubCursor = undefined;
-    logger.info('scrubbed the store', { tookMs: ageOf(this.#deps, state.scrubBeganMs) });
+    logger.info('scrubbed the store', {
+      tookMs: absoluteTimestampAgeMs(this.#deps, state.scrubBeganMs),
+    });
   }
 
   /** Records any damage that a read found, and waits for the rate limit. Returns whether to keep scanning. */
-  async #scrubbed(state: State, read: ScrubResult): Promise<boolean> {
+  async #scrubbed(state: State, read: ArchiveScrubResult): Promise<boolean> {
     if (read.problem !== '' && this.#state === state) {
       this.#deps.logger.warn('scrubbing has found damage in the store', { why: read.problem });
       await this.noteDamaged(this.#lastPoint?.id, [{ ...read, isLost: false }]);
@@ -266,13 +272,13 @@ export class ObjectStoreHealth {
     const byPartition = new Map(spans.map((span) => [`${span.topicId}-${span.partition}`, span]));
     const proposals = [...byPartition.values()].map(({ topicId: id, partition }) => {
       const topicId = uuid(id);
-      const { isTiered } = pointerOf(image, topicId, partition);
+      const { isTiered } = archivePointerOf(image, topicId, partition);
       const dropped = isTiered ? {} : { manifest: undefined, bytes: 0 };
       return { ...archivePointerEdit(image, topicId, partition, dropped), generation };
     });
     await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
     return spans.filter(({ topicId, partition }) => {
-      const { manifest, isTiered } = pointerOf(this.#deps.image(), uuid(topicId), partition);
+      const { manifest, isTiered } = archivePointerOf(this.#deps.image(), uuid(topicId), partition);
       return manifest !== undefined && !isTiered;
     });
   }

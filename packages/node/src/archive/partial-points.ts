@@ -5,10 +5,10 @@
  */
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import type { RestorePointSummary } from '@relevo/archive/restore-point-catalog';
-import { undefinedIfLost } from '@relevo/archive/archive-objects';
+import { undefinedIfObjectLost } from '@relevo/archive/archive-objects';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import { pointerOf } from '@relevo/controller/parts/archive';
-import type { PointChange } from '@relevo/controller/parts/archive';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
+import type { RestorePointChange } from '@relevo/controller/parts/archive';
 import { manifestListsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import { partitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -35,7 +35,7 @@ export async function stalePartitionBackups(
   const last = [...image.points.values()].at(-1);
   const earlier =
     last &&
-    (await undefinedIfLost(catalog.headAt(last.head).then((head) => byId(head.partitions))));
+    (await undefinedIfObjectLost(catalog.headAt(last.head).then((head) => byId(head.partitions))));
   const stale = new Map<string, PartitionBackup>();
   for (const topic of image.topicsById.values()) {
     for (const partition of topic.partitions.keys()) {
@@ -67,7 +67,7 @@ function uploadsOf(
   partition: number,
 ): PartitionBackup {
   const empty = partitionBackup({ topicId: topic.id, partition, manifestEpoch: -1 });
-  const pointer = pointerOf(image, topic.id, partition);
+  const pointer = archivePointerOf(image, topic.id, partition);
   const { manifest, startOffset, endOffset, lastEpoch, bytes, isTiered } = pointer;
   if (manifest === undefined || manifestListsRewound(pointer)) return empty;
   return {
@@ -83,11 +83,11 @@ function uploadsOf(
   };
 }
 
-export const lastCompletePoint = ({ image }: ArchiveDeps): PointChange | undefined =>
+export const lastCompleteRestorePoint = ({ image }: ArchiveDeps): RestorePointChange | undefined =>
   [...image().points.values()].findLast(({ isPartial }) => !isPartial);
 
 /** Returns a warning if the restore point may lack records because some partitions had no leader. */
-export function partialPointWarnings({
+export function partialRestorePointWarnings({
   id,
   stalePartitions: stale,
 }: RestorePointSummary): string[] {

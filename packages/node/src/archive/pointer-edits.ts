@@ -3,10 +3,10 @@
  * are in the object store. An edit is ignored if the partition's leader changes the pointer first.
  */
 import type { Uuid } from '@relevo/base/ids';
-import type { PointerProposal } from '@relevo/controller/commands';
+import type { ArchivePointerProposal } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
-import { pointerOf } from '@relevo/controller/parts/archive';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
 
@@ -15,8 +15,8 @@ export function archivePointerEdit(
   topicId: Uuid,
   partition: number,
   change: Partial<ArchivePointer>,
-): PointerProposal {
-  const before = pointerOf(image, topicId, partition);
+): ArchivePointerProposal {
+  const before = archivePointerOf(image, topicId, partition);
   return {
     topicId,
     partition,

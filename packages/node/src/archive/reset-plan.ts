@@ -1,6 +1,6 @@
 /** Finds the records that exist only in the object store, and so would be lost by a reset of the archive. */
 import { withConnectLatency } from '@relevo/base/connect-latency';
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -36,7 +36,7 @@ export async function remoteOnlyRecords(
   return [...storedTopics.values()].flatMap((topic) =>
     topic.partitions.flatMap(({ leader }, partition) => {
       const pointer = pointers.get(topic.id)?.get(partition);
-      if (pointer === undefined || !(hasRemotePart(pointer) || pointer.seed)) return [];
+      if (pointer === undefined || !(hasRemoteOnlyRecords(pointer) || pointer.seed)) return [];
       const { startOffset } = pointer;
       const endOffset = localStarts.get(`${leader} ${topic.id} ${partition}`) ?? UNKNOWN;
       if (isStoreLost && endOffset !== UNKNOWN && endOffset <= startOffset) return [];

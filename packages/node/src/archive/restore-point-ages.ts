@@ -2,8 +2,8 @@
  * Counts the age of restore points that are dated in the future (`base/src/future-dates.ts`). The
  * counts are saved in the metadata now and then, so that the next controller goes on from there.
  */
-import { FutureDates, isFutureDate } from '@relevo/base/future-dates';
-import type { PointChange } from '@relevo/controller/parts/archive';
+import { FutureDateTracker, isFutureDate } from '@relevo/base/future-dates';
+import type { RestorePointChange } from '@relevo/controller/parts/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
 
@@ -13,7 +13,7 @@ const SAVES_PER_RETENTION = 10;
 export class RestorePointAges {
   readonly task: ArchiveTask;
   readonly #deps: ArchiveDeps;
-  readonly #dates = new FutureDates<string>();
+  readonly #dates = new FutureDateTracker<string>();
 
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
@@ -25,7 +25,7 @@ export class RestorePointAges {
   }
 
   /** The cluster's restore points, oldest first, with `countedMs` as of now. */
-  points(): PointChange[] {
+  points(): RestorePointChange[] {
     const { image, clock } = this.#deps;
     const { points } = image();
     const now = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
@@ -48,7 +48,7 @@ export class RestorePointAges {
   }
 
   /** The points whose counts are due to be saved. A count that the date has overtaken is not needed. */
-  #unsaved(): PointChange[] {
+  #unsaved(): RestorePointChange[] {
     const { image, clock, settings } = this.#deps;
     const retentionMs = settings.current['backup.retention.ms'];
     const intervalMs = Math.min(

@@ -3,11 +3,11 @@
  * objects in the object store, so those objects are not copied.
  */
 import { partitionBackupsOf } from '@relevo/archive/backups';
-import { isCompletePoint } from '@relevo/archive/restore-point-catalog';
+import { isCompleteRestorePoint } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
 import { metadataFolder, uniqueObjectKey } from '@relevo/archive/keys';
 import { totalEntryBytes } from '@relevo/archive/manifest';
-import { ObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { ArchiveObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
@@ -15,35 +15,35 @@ import { uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { distinctRacksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
-import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
+import type { RestoreFromPoint, TopicFromRestorePoint } from '@relevo/controller/commands';
 import {
   METADATA_VERSION,
-  supportsStoreUpkeep,
-  levelOf,
+  supportsObjectStoreUpkeep,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { RoleMember } from '@relevo/controller/parts/security';
 import {
-  checkEmpty,
-  checkNew,
+  checkClusterEmptyForRestore,
+  checkRestoredTopicIsNew,
   restoredReplicationFactor,
   restoredRacksMax,
 } from '@relevo/controller/archive/restore-commands';
 import { replicationFactorOfTopic, liveBrokers } from '@relevo/controller/topics/topic-commands';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
-import { CONTEXT_SETTING, parseContextSetting } from '@relevo/domain/schema-contexts';
+import { SCHEMA_CONTEXT_SETTING, parseSchemaContextSetting } from '@relevo/domain/schema-contexts';
 import { branchTimeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { buildFencingRecords, backupWithRecords } from './client-fences.ts';
+import { buildFencingRecords, appendRecordsToBackup } from './client-fences.ts';
 import type { FencingRecords } from './client-fences.ts';
-import { partialPointWarnings } from './partial-points.ts';
+import { partialRestorePointWarnings } from './partial-points.ts';
 import {
   preserveOffsetRetention,
   preserveRecordRetention,
@@ -52,11 +52,11 @@ import {
   currentRetentionLimits,
 } from './retention-limits.ts';
 import {
-  LATEST_POINT,
+  LATEST_RESTORE_POINT,
   committingProducers,
   findRestorePoint,
   imageAtRestorePoint,
-  pointNotFoundError,
+  restorePointNotFoundError,
   restorePointsWithTopic,
 } from './stored-points.ts';
 
@@ -97,7 +97,7 @@ export async function restoreCluster(
   // response.
   const isRepeat =
     scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
-  if (!isRepeat) checkEmpty(image);
+  if (!isRepeat) checkClusterEmptyForRestore(image);
   const writes = !isRepeat && !request.validateOnly;
   const head = await findRestorePoint(deps, request.point);
   const { point } = head;
@@ -106,14 +106,14 @@ export async function restoreCluster(
     throw new ApiError('INVALID_REQUEST', message);
   }
   const source = await imageAtRestorePoint(deps, head);
-  const level = levelOf(source.features, METADATA_VERSION);
-  if (level > levelOf(image.features, METADATA_VERSION))
+  const level = finalizedFeatureLevel(source.features, METADATA_VERSION);
+  if (level > finalizedFeatureLevel(image.features, METADATA_VERSION))
     throw new ApiError(
       'UNSUPPORTED_VERSION',
       `the point ${point.id} needs metadata.version ${level}: upgrade this cluster`,
     );
   if (writes && !(await catalog.pin(scope, head, random)))
-    throw pointNotFoundError(`the point ${point.id} has just expired`);
+    throw restorePointNotFoundError(`the point ${point.id} has just expired`);
 
   const backups = await partitionBackupsOf(deps.objects, head);
   // A dry run skips reading the coordinators' logs, which can be large.
@@ -138,7 +138,7 @@ export async function restoreCluster(
     limits,
   );
   const warnings = [
-    ...partialPointWarnings(point),
+    ...partialRestorePointWarnings(point),
     ...fences.warnings,
     ...differences(image, source),
     ...rackWarnings(deps, all, source.brokerSettings.get(ALL_BROKERS)),
@@ -155,7 +155,7 @@ export async function restoreCluster(
     return restore.add(
       topic,
       { topicId: topic.id, name },
-      readOnlyTopic(source, topic.id) ? undefined : outcomes,
+      unpromotedMirrorTopic(source, topic.id) ? undefined : outcomes,
     );
   });
   if (writes) {
@@ -183,18 +183,19 @@ export async function restoreTopic(
   const scope = defined(image.archive, 'the archive of a restore');
   const target = { topicId: checkedUuid(request.topicId), name: request.newName };
   const isRepeat = image.topicsByName.get(target.name)?.id === target.topicId;
-  if (!isRepeat) checkNew(image, target);
+  if (!isRepeat) checkRestoredTopicIsNew(image, target);
   for await (const { head, topicId, isErased } of restorePointsWithTopic(deps, request.topic, {
     id: request.point,
   })) {
-    if (isErased || (request.point === LATEST_POINT && !isCompletePoint(head))) continue;
+    if (isErased || (request.point === LATEST_RESTORE_POINT && !isCompleteRestorePoint(head)))
+      continue;
     const source = await imageAtRestorePoint(deps, head);
     const topic = defined(source.topicsById.get(uuid(topicId)), 'a topic of a point');
     if (topic.internal) {
       const message = `"${topic.name}" is an internal topic: it can only be restored with its cluster`;
       throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
     }
-    const context = parseContextSetting(topic.config.get(CONTEXT_SETTING)) ?? '';
+    const context = parseSchemaContextSetting(topic.config.get(SCHEMA_CONTEXT_SETTING)) ?? '';
     if (!isRepeat && request.closedContexts.includes(context)) {
       const message = `the copy keeps its schema context, which needs the right "read" on the subjects "${context}${target.name}-key" and "-value": ask an operator for it`;
       throw new ApiError('SUBJECT_AUTHORIZATION_FAILED', message);
@@ -216,13 +217,15 @@ export async function restoreTopic(
     for (const warning of rackWarnings(deps, [topic]))
       deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
     if (!isRepeat) await restore.commit();
-    return { ...restored, warnings: [...partialPointWarnings(head.point), ...warnings] };
+    return { ...restored, warnings: [...partialRestorePointWarnings(head.point), ...warnings] };
   }
-  if (request.point !== LATEST_POINT && !image.points.has(request.point))
-    throw pointNotFoundError('this cluster has no restore point with that id');
+  if (request.point !== LATEST_RESTORE_POINT && !image.points.has(request.point))
+    throw restorePointNotFoundError('this cluster has no restore point with that id');
   const where =
-    request.point === LATEST_POINT ? 'any whole restore point' : `the point ${request.point}`;
-  throw pointNotFoundError(`topic "${request.topic}" is not in ${where}`);
+    request.point === LATEST_RESTORE_POINT
+      ? 'any whole restore point'
+      : `the point ${request.point}`;
+  throw restorePointNotFoundError(`topic "${request.topic}" is not in ${where}`);
 }
 
 /**
@@ -237,8 +240,8 @@ class Restore {
   readonly #fences: FencingRecords | undefined;
   /** Whether this restore brings topics, groups and transactions all back to the same point in time. */
   readonly #isConsistent: boolean;
-  readonly #seeds: ObjectBuilder;
-  readonly #topics: TopicFromPoint[] = [];
+  readonly #seeds: ArchiveObjectBuilder;
+  readonly #topics: TopicFromRestorePoint[] = [];
   readonly #pausedUntilMs: number;
 
   constructor(
@@ -254,8 +257,8 @@ class Restore {
     this.#pointId = head.point.id;
     this.#backups = new Map(backups.map((one) => [`${one.topicId}-${one.partition}`, one]));
     this.#fences = fences;
-    this.#isConsistent = fences?.committed !== undefined && isCompletePoint(head);
-    this.#seeds = new ObjectBuilder(
+    this.#isConsistent = fences?.committed !== undefined && isCompleteRestorePoint(head);
+    this.#seeds = new ArchiveObjectBuilder(
       uniqueObjectKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
       crc32c,
     );
@@ -278,7 +281,9 @@ class Restore {
       const { manifest, startOffset, manifestEnd, manifestEpoch, manifestBytes } = backup;
       bytes += manifestBytes + totalEntryBytes(backup.tail);
       const fences = this.#fences?.records.get(backup);
-      const fenced = fences ? backupWithRecords(this.#deps, backup, fences, this.#seeds) : backup;
+      const fenced = fences
+        ? appendRecordsToBackup(this.#deps, backup, fences, this.#seeds)
+        : backup;
       const seed = PartitionSeedCodec.encode({ backup: fenced, outcomes });
       return {
         version: 0,
@@ -332,7 +337,7 @@ class Restore {
       cluster: source && {
         source,
         restoredFrom: this.#pointId,
-        versionBase: supportsStoreUpkeep(image())
+        versionBase: supportsObjectStoreUpkeep(image())
           ? Math.floor(clock.wallMs()) * VERSIONS_PER_MS
           : 0,
         pausedUntilMs: this.#pausedUntilMs,

@@ -11,7 +11,7 @@ import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { liveBrokers } from '@relevo/controller/topics/topic-commands';
 import { hasRetention, topicSettings } from '@relevo/controller/settings/topic-config';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { OVERVIEW_SETTINGS } from '../peers/calls/inspection.ts';
+import { BROKER_SETTINGS_OVERVIEW_CALL } from '../peers/calls/inspection.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 
 const OFFSETS_LIMIT = 'offsets.retention.minutes';
@@ -31,7 +31,7 @@ export async function currentRetentionLimits({
   const id = liveBrokers(image())[0]?.id;
   if (id === undefined || current['process.roles'].includes('broker')) return limits;
   const all = await brokerCalls
-    .sender(OVERVIEW_SETTINGS)(id, id)
+    .sender(BROKER_SETTINGS_OVERVIEW_CALL)(id, id)
     .catch((error: unknown) => {
       throw storeUnavailableError(`broker ${id} does not tell its settings: ${messageOf(error)}`);
     });

@@ -6,11 +6,15 @@
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import { randomHex, spareIndexPagesFolder } from '@relevo/archive/keys';
 import { extentOf } from '@relevo/archive/manifest';
-import { undefinedIfLost } from '@relevo/archive/archive-objects';
-import { firstDamage, checkExtent, verifyUploadedRange } from '@relevo/archive/verify-upload';
-import type { VerifiedSpan } from '@relevo/archive/verify-upload';
-import { pointerOf } from '@relevo/controller/parts/archive';
-import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
+import { undefinedIfObjectLost } from '@relevo/archive/archive-objects';
+import {
+  firstUploadDamage,
+  verifyObjectExtent,
+  verifyUploadedRange,
+} from '@relevo/archive/verify-upload';
+import type { VerifiedUploadSpan } from '@relevo/archive/verify-upload';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
+import type { ArchivePointer, RestorePointChange } from '@relevo/controller/parts/archive';
 import type {
   Extent,
   PartitionBackup,
@@ -19,20 +23,20 @@ import type {
 import type { ArchiveDeps } from './archive-deps.ts';
 
 /** The result of checking one offset range of a partition in the object store for damage. */
-export type ScrubResult = VerifiedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
+export type ArchiveScrubResult = VerifiedUploadSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
 
 /** Checks all partitions' uploaded records for damage, ordered by topic id and partition, from `cursor` on. */
-export async function* scrubUploads(
+export async function* scrubArchivedRecords(
   deps: ArchiveDeps,
   cursor: PartitionPlace,
-): AsyncGenerator<ScrubResult> {
+): AsyncGenerator<ArchiveScrubResult> {
   const { image } = deps;
   const topicIds = [...image().pointers.keys()].filter((id) => id >= cursor.topicId).sort();
   for (const topicId of topicIds) {
     const first = topicId === cursor.topicId ? cursor : { partition: 0, offset: 0 };
     const count = image().storedTopics.get(topicId)?.partitions.length ?? 0;
     for (let { partition, offset } = first; partition < count; partition++, offset = 0) {
-      const pointer = (): ArchivePointer => pointerOf(image(), topicId, partition);
+      const pointer = (): ArchivePointer => archivePointerOf(image(), topicId, partition);
       for await (const checked of scrubPartition(deps, pointer, offset))
         yield { ...checked, topicId, partition };
     }
@@ -43,7 +47,7 @@ async function* scrubPartition(
   deps: ArchiveDeps,
   pointer: () => ArchivePointer,
   from: number,
-): AsyncGenerator<VerifiedSpan> {
+): AsyncGenerator<VerifiedUploadSpan> {
   const { manifest, startOffset, endOffset } = pointer();
   const span = { startOffset: Math.max(from, startOffset), endOffset };
   const { objects } = deps;
@@ -54,7 +58,7 @@ async function* scrubPartition(
     // Confirm the damage with the partition's current manifest (its index of uploads). During a
     // slow scan, objects of the old manifest may simply have been garbage-collected.
     const damage = checked.problem
-      ? await firstDamage({ objects }, now.manifest, checked)
+      ? await firstUploadDamage({ objects }, now.manifest, checked)
       : undefined;
     yield { ...checked, problem: damage?.problem ?? '' };
   }
@@ -77,28 +81,28 @@ async function keepTwoCopies(
 /** Returns the partition backups in a restore point, or undefined if its metadata objects are damaged. */
 export function readPartitionBackups(
   { objects, catalog }: ArchiveDeps,
-  point: PointChange,
+  point: RestorePointChange,
 ): Promise<PartitionBackup[] | undefined> {
   const read = async (): Promise<PartitionBackup[]> => {
     const head = await catalog.headAt(point.head);
     await Promise.all([objects.read(head.metadata), objects.read(head.topics)]);
     return partitionBackupsOf(objects, head);
   };
-  return undefinedIfLost(read());
+  return undefinedIfObjectLost(read());
 }
 
 /** Checks each partition backup's tail for damage: the newest records, which were uploaded just for that backup. */
 export async function* scrubBackupTails(
   { objects }: ArchiveDeps,
   backups: readonly PartitionBackup[],
-): AsyncGenerator<ScrubResult> {
+): AsyncGenerator<ArchiveScrubResult> {
   for (const { topicId, partition, tail } of backups) {
     for (const block of tail)
       yield {
         ...block,
         topicId,
         partition,
-        problem: await checkExtent({ objects }, extentOf(block)),
+        problem: await verifyObjectExtent({ objects }, extentOf(block)),
       };
   }
 }

@@ -1,5 +1,5 @@
 /** Lists the reasons why deleted records may stay in the object store for longer than `erasure.deadline.ms`. */
-import { relatedFolders } from '@relevo/archive/folders';
+import { relatedClusterFolders } from '@relevo/archive/folders';
 import { uuid } from '@relevo/base/ids';
 import { restorePointAgeMs } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -48,7 +48,7 @@ export class StoreErasureBlockers {
 
   async #look(): Promise<void> {
     const { archive, clusterId = '', storedTopics, deletedTopics } = this.#deps.image();
-    this.#folders = await relatedFolders(
+    this.#folders = await relatedClusterFolders(
       this.#deps.objects,
       { generation: archive?.generation ?? '', clusterId },
       (id) => storedTopics.has(uuid(id)) || deletedTopics.has(uuid(id)),

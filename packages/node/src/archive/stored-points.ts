@@ -1,11 +1,11 @@
 /** Finds restore points in the object store, and decodes the cluster metadata and transaction state in them. */
 import { readBackup } from '@relevo/archive/backups';
-import { isCompletePoint } from '@relevo/archive/restore-point-catalog';
+import { isCompleteRestorePoint } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
 import {
-  isMissingOrDamaged,
+  isObjectMissingOrDamaged,
   storeUnavailableError,
-  undefinedIfLost,
+  undefinedIfObjectLost,
 } from '@relevo/archive/archive-objects';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
@@ -18,12 +18,12 @@ import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
-import { decodeSnapshot } from '../metadata/record-codec.ts';
+import { decodeMetadataSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 
-export const LATEST_POINT = 'latest';
+export const LATEST_RESTORE_POINT = 'latest';
 
-export const pointNotFoundError = (what: string): ApiError =>
+export const restorePointNotFoundError = (what: string): ApiError =>
   new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup list"`);
 
 /**
@@ -34,10 +34,10 @@ export async function findRestorePoint(
   { catalog, image, objects }: ArchiveDeps,
   id: string,
 ): Promise<RestorePointHead> {
-  if (id !== LATEST_POINT) {
+  if (id !== LATEST_RESTORE_POINT) {
     const head = await catalog.find(id);
     if (head !== undefined) return head;
-    throw pointNotFoundError(
+    throw restorePointNotFoundError(
       `${objects.location} has no restore point "${escapeControlCharacters(id.slice(0, 100))}"`,
     );
   }
@@ -47,13 +47,13 @@ export async function findRestorePoint(
   if (problems.length > 0)
     throw storeUnavailableError(`${problems[0]}, or choose a point by its id`);
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
-  const last = others.findLast(isCompletePoint);
+  const last = others.findLast(isCompleteRestorePoint);
   if (last === undefined && others.length > 0)
-    throw pointNotFoundError(
+    throw restorePointNotFoundError(
       `${objects.location} has only partial points, which must be chosen by their id`,
     );
   if (last === undefined)
-    throw pointNotFoundError(
+    throw restorePointNotFoundError(
       `${objects.location} has no restore point${heads.length > 0 ? ' of another cluster' : ''}`,
     );
   if (others.every(({ point }) => point.generation === last.point.generation)) return last;
@@ -66,7 +66,7 @@ export async function* restorePointsWithTopic(
   { catalog, image, objects }: ArchiveDeps,
   name: string,
   {
-    id = LATEST_POINT,
+    id = LATEST_RESTORE_POINT,
     skipsDamaged = false,
   }: { readonly id?: string; readonly skipsDamaged?: boolean },
 ): AsyncGenerator<{
@@ -78,7 +78,7 @@ export async function* restorePointsWithTopic(
   if (archive === undefined) return;
   const isErased = await catalog.erasures(archive.generation);
   const reads = [...points.values()]
-    .filter((point) => id === LATEST_POINT || id === point.id)
+    .filter((point) => id === LATEST_RESTORE_POINT || id === point.id)
     .reverse()
     .map(async (point) => {
       // If a backup's root object is damaged, use its copy in the object store's catalog.
@@ -86,7 +86,8 @@ export async function* restorePointsWithTopic(
       // fail here.
       const head = await catalog.headAt(point.head).catch(async (error: unknown) => {
         const copy =
-          isMissingOrDamaged(error) && (await catalog.published(archive.generation, point.id));
+          isObjectMissingOrDamaged(error) &&
+          (await catalog.published(archive.generation, point.id));
         if (copy) return copy;
         throw error;
       });
@@ -95,7 +96,7 @@ export async function* restorePointsWithTopic(
   // Do not throw yet if a backup is unreadable: the caller may stop iterating before reaching it.
   await Promise.allSettled(reads);
   for (const read of reads) {
-    const found = await (skipsDamaged ? undefinedIfLost(read) : read);
+    const found = await (skipsDamaged ? undefinedIfObjectLost(read) : read);
     if (found === undefined) continue;
     const { head, names } = found;
     for (const [topicId, had] of names)
@@ -117,7 +118,7 @@ export async function pinnedTopicIds(
   for (const head of (await catalog.pins()).values()) {
     if (head instanceof Error) continue;
     if (head.point.generation !== generation && head.point.id !== restoredFrom) continue;
-    const topics = await undefinedIfLost(objects.decode(head.topics, PointTopicsCodec));
+    const topics = await undefinedIfObjectLost(objects.decode(head.topics, PointTopicsCodec));
     for (const [topicId, had] of topics?.names ?? []) if (had === name) ids.push(topicId);
   }
   return ids;
@@ -136,7 +137,7 @@ export async function imageAtRestorePoint(
     throw new ApiError('INVALID_CONFIG', message);
   }
   try {
-    return decodeSnapshot(snapshot);
+    return decodeMetadataSnapshot(snapshot);
   } catch (error) {
     const message = `the point ${id} needs the version of Relevo that made it, or a later one (${messageOf(error)})`;
     throw new ApiError('UNSUPPORTED_VERSION', message);
@@ -152,17 +153,17 @@ export async function committingProducers(
   states: readonly PartitionBackup[],
 ): Promise<number[]> {
   const table = new TransactionTable();
-  for (const backup of states) await replayBackup(deps, backup, table);
-  return committingProducersIn(table);
+  for (const backup of states) await replayCoordinatorBackup(deps, backup, table);
+  return committingProducerIdsInTable(table);
 }
 
-export const committingProducersIn = ({ open }: TransactionTable): number[] =>
+export const committingProducerIdsInTable = ({ open }: TransactionTable): number[] =>
   [...open.values()]
     .filter(({ state }) => state === 'PrepareCommit')
     .map(({ producerId }) => producerId);
 
 /** Replays the backup of a coordinator's log into `state`, skipping transaction markers. */
-export async function replayBackup(
+export async function replayCoordinatorBackup(
   { objects, codecs }: ArchiveDeps,
   backup: PartitionBackup,
   state: { replay(record: CoordinatorRecord): void },

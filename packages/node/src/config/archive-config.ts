@@ -22,7 +22,7 @@ const LIKE_URL =
 export const isS3 = (store: string): boolean => BUCKET.test(store);
 export const isAzure = (store: string): boolean => CONTAINER.test(store);
 /** Whether the store is a bucket of S3 or a container of Azure, and so not a directory. */
-export const isBucket = (store: string): boolean => isS3(store) || isAzure(store);
+export const isCloudObjectStore = (store: string): boolean => isS3(store) || isAzure(store);
 
 const optionalText = (error: string, isValid: (given: string) => boolean): z.ZodType<string> =>
   z
@@ -36,7 +36,8 @@ export const archiveSettingDefinitions = {
     schema: optionalText(
       'must be a directory, or s3://BUCKET/PREFIX or azure://CONTAINER/PREFIX with letters, digits, dots, hyphens and underscores',
       (given) =>
-        isBucket(given) || !(LIKE_URL.test(given) || /^(none|true|false|on|off)$/i.test(given)),
+        isCloudObjectStore(given) ||
+        !(LIKE_URL.test(given) || /^(none|true|false|on|off)$/i.test(given)),
     ),
     text:
       'Where tiered records and restore points are kept: `s3://bucket/prefix`, ' +

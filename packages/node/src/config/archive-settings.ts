@@ -9,7 +9,11 @@ import {
   type ConfigSources,
   type NodeConfig,
 } from './node-config.ts';
-import { secretFile, storeLocation, type PathContext } from './paths.ts';
+import {
+  resolveSecretFilePath,
+  resolveObjectStoreLocation,
+  type ConfigPathContext,
+} from './paths.ts';
 
 /**
  * Reads only the `archive.*` settings from a broker's configuration file and the environment. All
@@ -25,7 +29,7 @@ export function readArchiveSettings(
     environment: ofArchive(environment),
     flags,
   });
-  const contextOf = (key: string): PathContext => ({
+  const contextOf = (key: string): ConfigPathContext => ({
     file: (flags[key] ?? environment[environmentVariableOf(key)]) === undefined ? file : undefined,
     environment,
     warn: () => undefined,
@@ -33,8 +37,11 @@ export function readArchiveSettings(
   const secret = 'archive.secret.file';
   return {
     ...config,
-    'archive.store': storeLocation(config['archive.store'], contextOf('archive.store')),
-    [secret]: secretFile(secret, config[secret], contextOf(secret)),
+    'archive.store': resolveObjectStoreLocation(
+      config['archive.store'],
+      contextOf('archive.store'),
+    ),
+    [secret]: resolveSecretFilePath(secret, config[secret], contextOf(secret)),
   };
 }
 

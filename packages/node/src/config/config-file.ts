@@ -11,8 +11,13 @@ import {
   type ConfigSources,
   type NodeConfig,
 } from './node-config.ts';
-import { dataDirectory, secretFile, storeLocation, type PathContext } from './paths.ts';
-import { SECURITY_FILES } from './security-config.ts';
+import {
+  dataDirectory,
+  resolveSecretFilePath,
+  resolveObjectStoreLocation,
+  type ConfigPathContext,
+} from './paths.ts';
+import { SECURITY_FILE_SETTINGS } from './security-config.ts';
 
 /** Matches a YAML document separator (`---`) that only comments and blank lines follow. */
 const EMPTY_LAST_DOCUMENT = /\n--- *(?:\n *(?:#.*)?)*$/;
@@ -30,17 +35,22 @@ export function readConfig(
   const config = resolveConfig(
     file === undefined ? sources : { ...sources, file: settingsIn(file), fileName: file },
   );
-  const contextOf = (key: string): PathContext => ({
+  const contextOf = (key: string): ConfigPathContext => ({
     file: (flags[key] ?? environment[environmentVariableOf(key)]) === undefined ? file : undefined,
     environment,
     warn,
   });
-  const files = ['cluster.secret.file', 'archive.secret.file', ...SECURITY_FILES] as const;
+  const files = ['cluster.secret.file', 'archive.secret.file', ...SECURITY_FILE_SETTINGS] as const;
   return {
     ...config,
     'log.dir': dataDirectory(config['log.dir'], contextOf('log.dir')),
-    'archive.store': storeLocation(config['archive.store'], contextOf('archive.store')),
-    ...Object.fromEntries(files.map((key) => [key, secretFile(key, config[key], contextOf(key))])),
+    'archive.store': resolveObjectStoreLocation(
+      config['archive.store'],
+      contextOf('archive.store'),
+    ),
+    ...Object.fromEntries(
+      files.map((key) => [key, resolveSecretFilePath(key, config[key], contextOf(key))]),
+    ),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Caps retention times and intervals, so that deleted data is gone by `erasure.deadline.ms` (docs/operating/erasure.md). */
 import type { ClusterImage } from '@relevo/controller/image';
-import { undoPeriodMs } from '@relevo/controller/topics/purge-policy';
+import { topicRestorePeriodMs } from '@relevo/controller/topics/purge-policy';
 import type { ArchiveConfig } from './archive-config.ts';
 
 /** The lowest allowed `erasure.deadline.ms`. Brokers do not clean up often enough to meet a shorter deadline. */
@@ -28,7 +28,7 @@ export const deletedTopicRetentionMs = (
   image: ClusterImage,
   config: ArchiveConfig & { readonly 'deleted.topic.retention.ms'?: number | undefined },
 ): number =>
-  capped(undoPeriodMs(image, config['deleted.topic.retention.ms']), config, UNDO_DIVISOR);
+  capped(topicRestorePeriodMs(image, config['deleted.topic.retention.ms']), config, UNDO_DIVISOR);
 
 export const erasureConfigErrors = (deadlineMs: number): string[] =>
   deadlineMs < 0 || deadlineMs >= DEADLINE_MIN_MS

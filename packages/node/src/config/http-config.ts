@@ -8,7 +8,7 @@ import { GIB, KIB, MIB, boolean, integer, list, milliseconds, text } from './set
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 /** The listener name under which a broker registers the address of its HTTP API. */
-export const API_LISTENER = 'http:api';
+export const HTTP_API_LISTENER_NAME = 'http:api';
 
 const ORIGIN_ERROR = 'must be origins such as https://relevo.example.com, separated by commas';
 const origin = text()
@@ -59,5 +59,5 @@ export function registeredApiAddresses(
     told === 'auto'
       ? autoAdvertisedAddress(config['advertised.grpc'], DEFAULT_LISTENER, own)
       : told;
-  return [{ listener: API_LISTENER, address }];
+  return [{ listener: HTTP_API_LISTENER_NAME, address }];
 }

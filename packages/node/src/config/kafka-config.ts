@@ -58,7 +58,7 @@ export const kafkaListenerName = (listener: string): string => `kafka:${listener
  * advertised address is configured, and it is either bound to a wildcard address or reached through
  * a load balancer.
  */
-export const usesDialedHost =
+export const advertisesDialedHost =
   (config: KafkaConfig & GrpcAddresses) =>
   (registeredName: string, isProxied: boolean): boolean => {
     if (config['advertised.kafka'] !== 'auto') return false;

@@ -10,7 +10,7 @@ import { CLIENT_PROTOCOLS } from './client-protocols.ts';
 import type { ProtocolsConfig } from './client-protocols.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
-import type { AclMode, Mechanism, SecurityConfig } from './security-config.ts';
+import type { AclMode, SaslMechanismName, SecurityConfig } from './security-config.ts';
 
 export interface ListenerSecurity {
   readonly hasTls: boolean;
@@ -74,7 +74,7 @@ export const hasAuthentication = (config: Settings): boolean =>
  * listener does, so that clients cannot use it to bypass authentication. `/metrics` on the same
  * port may still be open.
  */
-export function apiSecurity(config: Settings): ListenerSecurity {
+export function httpApiSecurity(config: Settings): ListenerSecurity {
   const own = listenerSecurityOf(config, httpListenerName(config));
   if (own.login !== 'none' || !hasAuthentication(config)) return own;
   return { ...own, login: 'sasl', isLoginOptional: config['security.transition'] !== 'none' };
@@ -85,7 +85,7 @@ export function aclModeOf(config: Settings): AclMode {
   return config['acl.mode'] ?? (hasAuthentication(config) ? withLogins : 'off');
 }
 
-export function saslMechanismsOf(config: SecurityConfig): readonly Mechanism[] {
+export function saslMechanismsOf(config: SecurityConfig): readonly SaslMechanismName[] {
   const tokens =
     config['sasl.oauthbearer.jwks.endpoint.url'] === '' ? [] : ['OAUTHBEARER' as const];
   return config['sasl.enabled.mechanisms'] ?? [...SCRAM_MECHANISMS, 'PLAIN', ...tokens];

@@ -1,7 +1,7 @@
 /** The settings of MQTT. */
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { MQTT_LEVELS_MAX, filterCovers, isMqttFilter } from '@relevo/domain/mqtt-names';
+import { MQTT_LEVELS_MAX, mqttFilterCovers, isMqttFilter } from '@relevo/domain/mqtt-names';
 import { z } from 'zod';
 import { namedAddressesSchema } from './listener-addresses.ts';
 import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
@@ -104,6 +104,6 @@ function problemOf(
   const depth = filter.endsWith('#') ? MQTT_LEVELS_MAX : filter.split('/').length;
   if (!levels.every((level) => Number.isInteger(level) && level >= 1 && level <= depth))
     return `the levels after the colon must be numbers from 1 to ${depth}, joined by +`;
-  const wider = earlier.find((other) => filterCovers(other.filter, filter));
+  const wider = earlier.find((other) => mqttFilterCovers(other.filter, filter));
   return wider && `it would never be used: put it before the rule for ${wider.filter}`;
 }

@@ -21,7 +21,7 @@ import {
   listenerConfigErrors,
 } from './listener-rules.ts';
 import { isKubernetesServiceVariable } from './service-links.ts';
-import { SETTINGS } from './setting-table.ts';
+import { NODE_SETTING_TABLE } from './setting-table.ts';
 import { settingSchemas } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
@@ -33,7 +33,7 @@ export class ConfigError extends Error {
   override readonly name = 'ConfigError';
 }
 
-const shape = settingSchemas(SETTINGS);
+const shape = settingSchemas(NODE_SETTING_TABLE);
 const schema: z.ZodType<Settings> = z.object(shape);
 const joinerSchema: z.ZodType<Settings> = z.object({
   ...shape,
@@ -61,11 +61,11 @@ type Derived =
   | 'inter.broker.listener.name'
   | 'cluster.listener.names'
   | 'cluster.auth.required';
-type Settings = SettingValues<typeof SETTINGS>;
+type Settings = SettingValues<typeof NODE_SETTING_TABLE>;
 
 /** The definitions of all settings, typed so that any string can be used as the key. */
-export const SETTING_DEFINITIONS: SettingDefinitions = SETTINGS;
-export const CONFIG_KEYS: readonly string[] = Object.keys(SETTINGS);
+export const SETTING_DEFINITIONS: SettingDefinitions = NODE_SETTING_TABLE;
+export const CONFIG_KEYS: readonly string[] = Object.keys(NODE_SETTING_TABLE);
 
 export const environmentVariableOf = (key: string): string =>
   `RELEVO_${key.toUpperCase().replaceAll('.', '_')}`;
@@ -206,7 +206,7 @@ function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<Node
   const roundTripMs = shape['cluster.round.trip.ms'].safeParse(given['cluster.round.trip.ms']).data;
   const extraMs = withConnectLatency({ roundTripMs: roundTripMs ?? 0 }, 0);
   const longer = (key: keyof NodeConfig, byMs: number): Partial<NodeConfig> => ({
-    [key]: Number(SETTINGS[key].schema.parse(undefined)) + byMs,
+    [key]: Number(NODE_SETTING_TABLE[key].schema.parse(undefined)) + byMs,
   });
   return {
     ...longer('controller.quorum.election.timeout.ms', extraMs),
@@ -230,7 +230,7 @@ const budgetsWithin = (memoryBytes: number): Partial<NodeConfig> =>
   Object.fromEntries(
     MEMORY_BUDGETS.map((key) => [
       key,
-      scaledMemoryBudget(memoryBytes, SETTINGS[key].schema.parse(undefined)),
+      scaledMemoryBudget(memoryBytes, NODE_SETTING_TABLE[key].schema.parse(undefined)),
     ]),
   );
 

@@ -10,10 +10,10 @@ import { existsSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { basename, dirname, join, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { isBucket } from './archive-config.ts';
+import { isCloudObjectStore } from './archive-config.ts';
 import { ConfigError, type NodeConfig } from './node-config.ts';
 
-export interface PathContext {
+export interface ConfigPathContext {
   /** The configuration file, if the path comes from it. */
   readonly file?: string | undefined;
   readonly environment: Readonly<Record<string, string | undefined>>;
@@ -24,7 +24,7 @@ export interface PathContext {
 const OWNER_FILE = 'meta.properties';
 const VARIABLE = /\$\{([^}]*)\}|(?<=^|[/\\])\$([A-Za-z_]\w*)|%([A-Za-z_]\w+)%/g;
 
-export function dataDirectory(path: string, context: PathContext): string {
+export function dataDirectory(path: string, context: ConfigPathContext): string {
   const literal = located(path, context);
   const used = [literal, resolve(path)].find((one) => existsSync(join(one, OWNER_FILE)));
   if (used === undefined) {
@@ -45,7 +45,11 @@ export function dataDirectory(path: string, context: PathContext): string {
   return used;
 }
 
-export function secretFile(name: string, path: string, context: PathContext): string {
+export function resolveSecretFilePath(
+  name: string,
+  path: string,
+  context: ConfigPathContext,
+): string {
   if (path === '') return path;
   const literal = located(path, context);
   if (existsSync(literal)) return literal;
@@ -56,8 +60,8 @@ export function secretFile(name: string, path: string, context: PathContext): st
  * Resolves the value of `archive.store`. A bucket URL stays as it is, and a directory or file URL
  * becomes a plain path.
  */
-export function storeLocation(store: string, context: PathContext): string {
-  if (store === '' || isBucket(store)) return store;
+export function resolveObjectStoreLocation(store: string, context: ConfigPathContext): string {
+  if (store === '' || isCloudObjectStore(store)) return store;
   if (!/^file:/i.test(store))
     return located(expandedPath('archive.store', store, context.environment), context);
   try {
@@ -85,11 +89,15 @@ function realPath(path: string): string {
   return dirname(path) === path ? path : join(realPath(dirname(path)), basename(path));
 }
 
-const located = (path: string, { file }: PathContext): string =>
+const located = (path: string, { file }: ConfigPathContext): string =>
   file === undefined ? path : resolve(dirname(file), path);
 
 /** Expands `~`, `$VAR`, `${VAR}` and `%VAR%` in a path, or throws a ConfigError about the setting `name`. */
-function expandedPath(name: string, path: string, environment: PathContext['environment']): string {
+function expandedPath(
+  name: string,
+  path: string,
+  environment: ConfigPathContext['environment'],
+): string {
   const refusal = (why: string): ConfigError => new ConfigError(`${name} (${path}): ${why}`);
   if (path.includes('\uFFFD')) throw refusal('it is not UTF-8 text; save the file as UTF-8');
   if (/^[“”„‘’«].*[“”‘’»]$/.test(path)) throw refusal('it is in typographic quotes: remove them');

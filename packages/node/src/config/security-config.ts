@@ -5,7 +5,7 @@ import { parsePrincipalMappingRules } from './principal-rules.ts';
 import { boolean, integer, list, milliseconds, oneOf, text } from './setting-types.ts';
 import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
-export type Mechanism = (typeof SCRAM_MECHANISMS)[number] | 'PLAIN' | 'OAUTHBEARER';
+export type SaslMechanismName = (typeof SCRAM_MECHANISMS)[number] | 'PLAIN' | 'OAUTHBEARER';
 export type AclMode = 'off' | 'learn' | 'enforce';
 
 const file = z.string({ error: 'must be the path of a file' }).default('');
@@ -237,7 +237,7 @@ export const securitySettingDefinitions = {
 export type SecurityConfig = SettingValues<typeof securitySettingDefinitions>;
 
 /** The settings that are paths of files. */
-export const SECURITY_FILES = [
+export const SECURITY_FILE_SETTINGS = [
   'ssl.certificate.location',
   'ssl.key.location',
   'ssl.ca.location',

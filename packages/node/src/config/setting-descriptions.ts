@@ -1,13 +1,13 @@
 /** The settings of a node as text, with where their values come from. */
 import type { BrokerId } from '@relevo/base/ids';
-import { defaultModeOf } from '@relevo/controller/parts/balancer';
+import { defaultBalancerMode } from '@relevo/controller/parts/balancer';
 import type { BalancerState } from '@relevo/controller/parts/balancer';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { sortedByKey } from '@relevo/controller/parts/part';
 import type { ClusterState } from '@relevo/controller/parts/cluster';
-import { undoPeriodMs } from '@relevo/controller/topics/purge-policy';
+import { topicRestorePeriodMs } from '@relevo/controller/topics/purge-policy';
 import { DYNAMIC_SETTINGS } from './dynamic-settings.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import { aclModeOf } from './listener-security.ts';
@@ -17,7 +17,7 @@ import { resolveNodeSettings } from './node-settings.ts';
 import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
 import type { SettingScope } from './setting-types.ts';
 
-export interface SourcedValue {
+export interface SettingValueWithSource {
   /**
    * Where the value comes from. `file` means that the node was started with a value other than the
    * default.
@@ -31,11 +31,11 @@ export interface SourcedValue {
  * A broker setting as it is described to clients. `BrokerSettingEntry` in admin.proto documents the
  * fields.
  */
-export interface DescribedBrokerSetting extends SourcedValue {
+export interface DescribedBrokerSetting extends SettingValueWithSource {
   readonly name: string;
   readonly scope: SettingScope | 'restart';
   readonly meaning: string;
-  readonly sources: readonly SourcedValue[];
+  readonly sources: readonly SettingValueWithSource[];
   readonly brokers: readonly { readonly broker: number; readonly value: string }[];
   readonly note: string;
 }
@@ -61,8 +61,8 @@ export function describeSettings(
   id: BrokerId,
 ): readonly DescribedBrokerSetting[] {
   const { stored, ignored } = resolveNodeSettings(configured, image, id);
-  const mode = defaultModeOf(image.balancer);
-  const undoMs = undoPeriodMs(image, undefined);
+  const mode = defaultBalancerMode(image.balancer);
+  const undoMs = topicRestorePeriodMs(image, undefined);
   const inFile = textsOf({
     ...configured,
     'balancer.mode': configured['balancer.mode'] ?? mode,

@@ -3,8 +3,8 @@ import { parseHostPort } from '@relevo/base/host-port';
 import {
   METADATA_VERSION,
   SUPPORTED_FEATURES,
-  highestLevels,
-  levelOf,
+  highestFeatureLevels,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import { JOURNAL_BYTES } from '@relevo/log/journal/journal';
 import { z } from 'zod';
@@ -67,10 +67,13 @@ const servers = list(
 );
 
 const KAFKA_RACK_SELECTOR = 'org.apache.kafka.common.replica.RackAwareReplicaSelector';
-const METADATA_VERSION_MAX = levelOf(highestLevels(SUPPORTED_FEATURES), METADATA_VERSION);
+const METADATA_VERSION_MAX = finalizedFeatureLevel(
+  highestFeatureLevels(SUPPORTED_FEATURES),
+  METADATA_VERSION,
+);
 
 /** All settings of a node, in the order of docs/reference/settings.md. */
-export const SETTINGS = {
+export const NODE_SETTING_TABLE = {
   'cluster.id': {
     schema: text().regex(/^[A-Za-z0-9_-]{1,64}$/, 'must be 1 to 64 characters of A-Z a-z 0-9 _ -'),
     text: 'The name of the cluster; nodes of different clusters refuse each other.',

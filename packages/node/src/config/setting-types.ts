@@ -1,8 +1,8 @@
 /** Types and value schemas for defining node settings. Their error messages say which values are valid. */
-import { listText } from '@relevo/base/list-text';
+import { joinAsProseList } from '@relevo/base/list-text';
 import {
-  AmbiguityError,
-  exampleInputsOf,
+  AmbiguousQuantityError,
+  exampleQuantitiesOf,
   parseNumber,
   parseQuantity,
   unitOfSetting,
@@ -48,7 +48,7 @@ export const oneOf = <const Value extends string>(
 ): z.ZodType<Value> =>
   z.preprocess(
     (given) => values.find((value) => value.toLowerCase() === wordOf(given)) ?? given,
-    z.enum(values, { error: `must be ${listText(values, 'or')}` }),
+    z.enum(values, { error: `must be ${joinAsProseList(values, 'or')}` }),
   ) as z.ZodType<Value>;
 
 const wordOf = (given: unknown): unknown =>
@@ -91,7 +91,7 @@ export function settingSchemas<Rows extends SettingDefinitions>(rows: Rows): Sch
   const entries = Object.entries(rows).map(([name, { schema }]) => {
     const unit = unitOfSetting(name);
     if (unit === undefined) return [name, schema];
-    const error = `must be a whole number, or ${exampleInputsOf(unit)}`;
+    const error = `must be a whole number, or ${exampleQuantitiesOf(unit)}`;
     return [name, numeric((given) => parseQuantity(given, unit), schema, error)];
   });
   return Object.fromEntries(entries) as Schemas<Rows>;
@@ -113,7 +113,7 @@ const numeric = <Value>(
       if (number === undefined && error !== undefined && /^\d/.test(given)) context.addIssue(error);
       return number ?? given;
     } catch (thrown) {
-      if (!(thrown instanceof AmbiguityError)) throw thrown;
+      if (!(thrown instanceof AmbiguousQuantityError)) throw thrown;
       context.addIssue(thrown.message);
       return given;
     }

@@ -59,7 +59,7 @@ export const shareGroupSettingDefinitions = {
 export type ShareGroupConfig = SettingValues<typeof shareGroupSettingDefinitions>;
 
 /** Returns the default settings of share groups, according to the broker's configuration. */
-export const shareDefaultsOf = (config: ShareGroupConfig): ShareSettings => ({
+export const shareGroupDefaultsOf = (config: ShareGroupConfig): ShareSettings => ({
   ...SHARE_DEFAULTS,
   recordLockDurationMs: config['group.share.record.lock.duration.ms'],
   deliveryCountLimit: config['group.share.delivery.count.limit'],

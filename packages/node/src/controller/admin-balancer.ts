@@ -5,15 +5,15 @@ import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import { reasonsNotToStop } from '@relevo/controller/balancer/can-stop';
+import { reasonsNotToStopBroker } from '@relevo/controller/balancer/can-stop';
 import { cannotDecommission, checkDecommission } from '@relevo/controller/balancer/decommission';
-import { TARGET_TOLERANCES } from '@relevo/controller/balancer/plan';
+import { BALANCE_GOAL_TOLERANCES } from '@relevo/controller/balancer/plan';
 import type { PlannedMove } from '@relevo/controller/balancer/plan';
 import { registeredBroker } from '@relevo/controller/brokers/broker-removal';
-import { BY_OPERATOR } from '@relevo/controller/brokers/degradation';
+import { DEGRADED_BY_OPERATOR } from '@relevo/controller/brokers/degradation';
 import { checkMoveLimit, checkMovesLevel } from '@relevo/controller/moves/move-commands';
 import { estimateMovesMs } from '@relevo/controller/moves/move-estimate';
-import type { Move } from '@relevo/controller/parts/assignment';
+import type { ReplicaMove } from '@relevo/controller/parts/assignment';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type {
@@ -93,7 +93,7 @@ export class BalancerAdmin implements ActiveControllerTask {
         this.#deps.execute({
           kind: 'degradeBroker',
           brokerId: checkedBrokerId(brokerId),
-          degradation: cancel ? undefined : BY_OPERATOR,
+          degradation: cancel ? undefined : DEGRADED_BY_OPERATOR,
           isAutomatic: false,
         }),
       ),
@@ -150,7 +150,7 @@ export class BalancerAdmin implements ActiveControllerTask {
     }
     const { moves, obstacles, notes } = await balancer.plan({
       rebuilds: true,
-      tolerances: TARGET_TOLERANCES,
+      tolerances: BALANCE_GOAL_TOLERANCES,
     });
     const running = balancer.queue.running.size;
     if (execute && moves.length + running > 0) {
@@ -196,7 +196,7 @@ export class BalancerAdmin implements ActiveControllerTask {
     registeredBroker(image, brokerId);
     if (request.cancel) {
       await execute({ kind: 'decommissionBroker', brokerId, isActive: false });
-      const leavesIt = ({ from, to }: Move): boolean =>
+      const leavesIt = ({ from, to }: ReplicaMove): boolean =>
         from.includes(brokerId) && !to.includes(brokerId);
       await this.#cancel(balancer, (move) => move.reason === 'decommission' && leavesIt(move));
       return planOf([], []);
@@ -246,7 +246,7 @@ export class BalancerAdmin implements ActiveControllerTask {
    * Cancels the balancer's running reassignments that match `isWanted`. Those that cannot be
    * cancelled safely continue.
    */
-  async #cancel({ queue }: Balancer, isWanted: (move: Move) => boolean): Promise<void> {
+  async #cancel({ queue }: Balancer, isWanted: (move: ReplicaMove) => boolean): Promise<void> {
     const partitions = [...queue.running.values()].flatMap(
       ({ topic, partition, state: { move } }) =>
         move !== undefined && isWanted(move)
@@ -267,7 +267,7 @@ export class BalancerAdmin implements ActiveControllerTask {
       const isGoing = broker !== undefined && (broker.fenced || broker.shuttingDown);
       return { id: voter, isUp: silentForMs >= 0 && silentForMs < VOTER_TIMEOUT_MS && !isGoing };
     });
-    const reasons = reasonsNotToStop(image, { id, voters, topicDefaults });
+    const reasons = reasonsNotToStopBroker(image, { id, voters, topicDefaults });
     for (const other of this.#deps.addressesPending()) {
       if (other !== id && image.brokers.get(other)?.fenced === false)
         reasons.push(`broker ${other} has a new IP address, and not all can reach it yet`);

@@ -36,7 +36,7 @@ export interface MoveRoutesDeps {
   readonly topicDefaults: TopicSettings;
 }
 
-export function moveRoutes(deps: MoveRoutesDeps): Route[] {
+export function partitionMoveRoutes(deps: MoveRoutesDeps): Route[] {
   const { random, execute } = deps;
   const limitOf = (bytesPerSecond: number): MoveLimit => ({
     id: uuidFromBytes(random.bytes(16)),

@@ -9,7 +9,7 @@ import type { Route, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { isSecurityRecord } from '@relevo/controller/parts/security';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
-import { decodeRecords, validateEntryData } from '../metadata/record-codec.ts';
+import { decodeMetadataRecords, validateMetadataEntryData } from '../metadata/record-codec.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
 
 /**
@@ -34,7 +34,9 @@ export const securityRoute = ({
 }: SecurityRouteDeps): Route =>
   route(ControllerAdminService.alterSecurity, async (request) => {
     const records =
-      validateEntryData(request.records) === undefined ? decodeRecords(request.records) : undefined;
+      validateMetadataEntryData(request.records) === undefined
+        ? decodeMetadataRecords(request.records)
+        : undefined;
     if (!records?.every(isSecurityRecord))
       throw new ApiError('INVALID_REQUEST', 'these are no records of users, rights or quotas');
     await execute({ kind: 'alterSecurity', id: request.id, records });

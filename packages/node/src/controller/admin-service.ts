@@ -40,9 +40,9 @@ import type { VoterChanges } from './voter-changes.ts';
 import { securityRoute } from './admin-security.ts';
 import type { SecurityRouteDeps } from './admin-security.ts';
 import type { ControllerService } from './controller-service.ts';
-import { moveRoutes } from './admin-moves.ts';
+import { partitionMoveRoutes } from './admin-moves.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
-import { orderedChangeRoutes } from './ordered-changes.ts';
+import { adminChangeLockRoutes } from './ordered-changes.ts';
 import type { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
@@ -114,10 +114,10 @@ export class ControllerAdmin {
         return removeVoterResponse();
       }),
       securityRoute(this.#deps),
-      ...moveRoutes(this.#deps),
+      ...partitionMoveRoutes(this.#deps),
       ...this.#deps.balancer.routes(),
     ];
-    return [...routes, ...orderedChangeRoutes(routes, this.#deps.execute)];
+    return [...routes, ...adminChangeLockRoutes(routes, this.#deps.execute)];
   }
 
   async #createTopic({

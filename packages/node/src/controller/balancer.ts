@@ -18,8 +18,8 @@ import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { MoveQueue } from '@relevo/controller/balancer/move-queue';
 import {
-  TARGET_TOLERANCES,
-  TRIGGER_TOLERANCES,
+  BALANCE_GOAL_TOLERANCES,
+  REBALANCE_TRIGGER_TOLERANCES,
   isBalancerMove,
   planBalancing,
   roundedLoadOf,
@@ -27,18 +27,22 @@ import {
 import type {
   EvacuationObstacle,
   BalancingPlan,
-  PlanRequest,
+  BalancingPlanRequest,
   PlannedMove,
 } from '@relevo/controller/balancer/plan';
 import { BrokerPresence } from '@relevo/controller/balancer/presence';
 import type { OfflineBrokers } from '@relevo/controller/balancer/presence';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { MoveLimit } from '@relevo/controller/commands';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
-import { isEligible } from '@relevo/controller/image';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
+import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MoveReason } from '@relevo/controller/parts/assignment';
-import { defaultModeOf } from '@relevo/controller/parts/balancer';
+import { defaultBalancerMode } from '@relevo/controller/parts/balancer';
 import type { BalancerImage } from '@relevo/controller/parts/balancer';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -154,7 +158,7 @@ export class Balancer {
 
   get mode(): 'auto' | 'suggest' | 'off' {
     const { settings, image } = this.#deps;
-    return settings.current['balancer.mode'] ?? defaultModeOf(image().balancer);
+    return settings.current['balancer.mode'] ?? defaultBalancerMode(image().balancer);
   }
 
   absences(): OfflineBrokers {
@@ -171,7 +175,7 @@ export class Balancer {
     const image = this.#deps.image();
     const isKnown = (id: BrokerId): boolean => this.#deps.load.broker(id) !== undefined;
     return (
-      [...image.brokers.keys()].every((id) => !isEligible(image, id) || isKnown(id)) ||
+      [...image.brokers.keys()].every((id) => !isBrokerEligibleToLead(image, id) || isKnown(id)) ||
       this.#isSettled()
     );
   }
@@ -209,7 +213,7 @@ export class Balancer {
    * NOT_CONTROLLER if the balancer is stopped meanwhile.
    */
   async plan(
-    request: Pick<PlanRequest, 'rebuilds' | 'tolerances'> & Partial<PlanRequest>,
+    request: Pick<BalancingPlanRequest, 'rebuilds' | 'tolerances'> & Partial<BalancingPlanRequest>,
   ): Promise<BalancingPlan> {
     const { load, timers, topicDefaults } = this.#deps;
     const image = this.#deps.image();
@@ -250,7 +254,8 @@ export class Balancer {
 
   async #round(): Promise<void> {
     const { image, clock } = this.#deps;
-    if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) return;
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL)
+      return;
     const { mode } = this;
     const { lost, away, areMany } = this.absences();
     if (lost.join() !== image().balancer.lost.join()) await this.#record({ lost });
@@ -259,7 +264,7 @@ export class Balancer {
     const { balancer, decommissioning, brokers } = image();
     const isCalm =
       !areMany && away.length === 0 && (balancer.rebalance === 'requested' || this.#isSettled());
-    const serving = [...brokers.keys()].filter((id) => isEligible(image(), id));
+    const serving = [...brokers.keys()].filter((id) => isBrokerEligibleToLead(image(), id));
     const premises = JSON.stringify([
       mode,
       balancer,
@@ -294,7 +299,7 @@ export class Balancer {
     const rebuilds = mode === 'auto' || isRebalancing;
     const { moves, obstacles } =
       balances || decommissioning.size + balancer.lost.length > 0
-        ? await this.plan({ rebuilds, tolerances: balances ? TARGET_TOLERANCES : undefined })
+        ? await this.plan({ rebuilds, tolerances: balances ? BALANCE_GOAL_TOLERANCES : undefined })
         : { moves: [], obstacles: [] };
     queue.waiting = moves;
     this.#blockers = obstacles.filter(({ kind }) => kind !== 'racks');
@@ -316,8 +321,8 @@ export class Balancer {
     // than usual. Otherwise the cluster might count as balanced, and that broker would stay empty.
     const isNew = (id: BrokerId): boolean => this.#presence.replicasOn(id) === 0;
     const tolerances = serving.some(isNew)
-      ? { ...TRIGGER_TOLERANCES, count: TARGET_TOLERANCES.count }
-      : TRIGGER_TOLERANCES;
+      ? { ...REBALANCE_TRIGGER_TOLERANCES, count: BALANCE_GOAL_TOLERANCES.count }
+      : REBALANCE_TRIGGER_TOLERANCES;
     const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;
     if (mode === 'auto' && wanted.length > 0) return this.#rebalance('automatic');
     this.#lastFingerprint = inputs;

@@ -60,7 +60,7 @@ const ACCEPTED_PROBES = 3;
  * A broker counts as dead if connection attempts get no answer for the session timeout divided by
  * this number.
  */
-export const PROBE_TIMEOUT_DIVISOR = 3;
+export const BROKER_PROBE_TIMEOUT_DIVISOR = 3;
 /**
  * A new controller waits to hear from all brokers for at most the session timeout divided by this
  * number.
@@ -502,7 +502,10 @@ export class BrokerHeartbeatStreams {
       if (!this.#active || this.#connections.has(broker.id)) return undefined;
       if (result === 'accepted' && ++accepted === ACCEPTED_PROBES) return undefined;
       if (result === 'refused') return `nothing listens at ${peerAddress}`;
-      if (clock.monotonicMs() - startMs >= this.#sessions.timeoutMs / PROBE_TIMEOUT_DIVISOR) {
+      if (
+        clock.monotonicMs() - startMs >=
+        this.#sessions.timeoutMs / BROKER_PROBE_TIMEOUT_DIVISOR
+      ) {
         if (accepted > 0) return undefined;
         return `its stream broke, and nothing answers at ${peerAddress}`;
       }

@@ -7,7 +7,7 @@ import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Clock, Counter, Logger, Metrics } from '@relevo/base/ports';
 import { describeDegradation } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
-import { isNeverLed, preferredLeader } from '@relevo/controller/image';
+import { hasNeverHadLeader, preferredLeader } from '@relevo/controller/image';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
@@ -55,7 +55,7 @@ export class ControllerEventLogger {
     }
     // The first election of a partition is not logged: it belongs to the creation of its topic.
     const known = delta.partitions.filter(
-      ({ before }) => before !== undefined && !isNeverLed(before),
+      ({ before }) => before !== undefined && !hasNeverHadLeader(before),
     );
     this.#moves(known);
     if (delta.partitions.some(({ before, after }) => before?.replicas !== after.replicas))

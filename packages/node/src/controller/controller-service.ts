@@ -27,16 +27,19 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import type {
-  AnswerOf,
+  ControllerAnswerOf,
   ClusterDefaults,
   CommandKind,
   CommandOf,
   PartitionProposal,
 } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import { highestLevels } from '@relevo/controller/cluster/features';
+import { highestFeatureLevels } from '@relevo/controller/cluster/features';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
-import { DEFAULT_HAND_BACK, HandBackSchedule } from '@relevo/controller/leaders/hand-back';
+import {
+  DEFAULT_LEADER_HAND_BACK,
+  LeaderHandBackSchedule,
+} from '@relevo/controller/leaders/hand-back';
 import { validateRegistration } from '@relevo/controller/parts/brokers';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import {
@@ -57,7 +60,7 @@ import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import { encodeRecords, encodeSnapshotYielding } from '../metadata/record-codec.ts';
+import { encodeMetadataRecords, encodeMetadataSnapshotYielding } from '../metadata/record-codec.ts';
 import { featuresFromWire } from '../metadata/supported-features.ts';
 import { registerClusterMetrics } from './cluster-metrics.ts';
 import { isNotController, notControllerError } from './controller-errors.ts';
@@ -152,7 +155,7 @@ export class ControllerService {
   readonly #sessions: BrokerHeartbeatStreams;
   readonly #streams: MetadataStreams;
   readonly #events: ControllerEventLogger;
-  readonly #preferredElections: HandBackSchedule;
+  readonly #preferredElections: LeaderHandBackSchedule;
   readonly #firstElections: InitialLeaderElections;
   readonly #featureUpgrades: FeatureUpgrades;
   readonly #activeGauge: Gauge;
@@ -187,9 +190,9 @@ export class ControllerService {
       options,
     );
     this.#streams = new MetadataStreams({ ...deps, clusterId: options.clusterId });
-    this.#preferredElections = new HandBackSchedule(
+    this.#preferredElections = new LeaderHandBackSchedule(
       {
-        ...DEFAULT_HAND_BACK,
+        ...DEFAULT_LEADER_HAND_BACK,
         delayMs: options.handBackDelayMs,
       },
       options.defaults.topic,
@@ -248,7 +251,7 @@ export class ControllerService {
 
   /** A snapshot of everything committed and applied. */
   takeSnapshot(): Uint8Array | Promise<Uint8Array> {
-    return encodeSnapshotYielding(this.#deps.publisher.image(), this.#deps.timers);
+    return encodeMetadataSnapshotYielding(this.#deps.publisher.image(), this.#deps.timers);
   }
 
   onLeadership(leadership: ControllerLeadership): void {
@@ -278,7 +281,7 @@ export class ControllerService {
    */
   async execute<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
-  ): Promise<AnswerOf<Kind>> {
+  ): Promise<ControllerAnswerOf<Kind>> {
     await this.#ready();
     return this.#proposals.execute<Kind>(command);
   }
@@ -386,7 +389,7 @@ export class ControllerService {
     const { publisher, propose, logger } = this.#deps;
     const mine = (): boolean => this.#state.name === 'activating' && this.#state.term === term;
     try {
-      await (barrier ? propose(encodeRecords([])) : undefined);
+      await (barrier ? propose(encodeMetadataRecords([])) : undefined);
       await this.#deps.clock.untilSettled?.();
       if (!mine()) throw this.#refusal();
       this.#proposals.begin(publisher.image());
@@ -395,7 +398,7 @@ export class ControllerService {
         kind: 'activate',
         clusterId,
         mayLackEpochs: this.#mayLackEpochs,
-        features: highestLevels(supported),
+        features: highestFeatureLevels(supported),
       });
       this.#mayLackEpochs = false;
       if (!mine()) throw this.#refusal();

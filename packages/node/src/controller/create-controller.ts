@@ -18,17 +18,17 @@ import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
 import { DirectMetadataFetcher } from '../metadata/direct-metadata-fetcher.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import { validateEntryData, validateSnapshot } from '../metadata/record-codec.ts';
+import { validateMetadataEntryData, validateMetadataSnapshot } from '../metadata/record-codec.ts';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
 import { quorumView } from './quorum-view.ts';
-import { VoterChanges, hasObservers } from './voter-changes.ts';
+import { VoterChanges, supportsQuorumObservers } from './voter-changes.ts';
 import { StartError, toStartError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
 import { BalancerAdmin } from './admin-balancer.ts';
 import { registerReassignmentMetrics } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
 import { SlowBrokerDetector } from './slow-broker-detector.ts';
-import { loadReportRoute } from './load-route.ts';
+import { brokerLoadReportRoute } from './load-route.ts';
 import { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerDeps extends LocalHealthDeps, Ports {
@@ -123,10 +123,10 @@ export function createController(
       takeSnapshot: () => controller.takeSnapshot(),
       isAheadOf: (index) => publisher.image().index > index,
       onWriting: (forMs) => bypass.review(forMs),
-      validateData: validateEntryData,
-      validateSnapshot,
+      validateData: validateMetadataEntryData,
+      validateSnapshot: validateMetadataSnapshot,
       onLeadership: (leadership) => controller.onLeadership(leadership),
-      hasObservers: () => hasObservers(publisher.image()),
+      hasObservers: () => supportsQuorumObservers(publisher.image()),
       onFailure: (error) => onFatal(quorumFailure(error)),
     },
     {
@@ -195,7 +195,7 @@ export function createController(
     deletions,
     degradations,
     bypass,
-    loadReports: loadReportRoute(load, controller, publisher),
+    loadReports: brokerLoadReportRoute(load, controller, publisher),
   };
 }
 

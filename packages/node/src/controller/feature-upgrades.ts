@@ -8,7 +8,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Logger, TimerHandle, Timers, Transport } from '@relevo/base/ports';
 import { brokersToUpgrade } from '@relevo/controller/cluster/feature-commands';
-import { commonLevels, levelOf } from '@relevo/controller/cluster/features';
+import { commonFeatureLevels, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { FeaturesService } from '@relevo/rpc/gen/cluster/features';
@@ -70,7 +70,7 @@ export class FeatureUpgrades {
   describe(): FeatureDescription[] {
     const { features } = this.#deps.image();
     return [...this.#options.supported].map(([name, { max }]) => {
-      const level = levelOf(features, name);
+      const level = finalizedFeatureLevel(features, name);
       return { name, level, supported: max, waitingFor: level < max ? this.#waitingFor : '' };
     });
   }
@@ -90,7 +90,7 @@ export class FeatureUpgrades {
     if (generation !== this.#generation) return;
     const silent = asked.flatMap(({ problem }) => problem ?? []);
     this.#waitingFor = silent.join('; ');
-    const levels = commonLevels([
+    const levels = commonFeatureLevels([
       this.#options.supported,
       ...asked.map(({ supported }) => supported),
     ]);

@@ -5,7 +5,7 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
-import { isNeverLed } from '@relevo/controller/image';
+import { hasNeverHadLeader } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { MetadataProposals } from './metadata-proposals.ts';
@@ -38,7 +38,7 @@ export class InitialLeaderElections {
    */
   takeOver(image: ClusterImage): void {
     for (const { partitions } of image.storedTopics.values()) {
-      if (partitions.some(isNeverLed)) return this.#schedule(0);
+      if (partitions.some(hasNeverHadLeader)) return this.#schedule(0);
     }
   }
 
@@ -47,7 +47,7 @@ export class InitialLeaderElections {
     // A changed broker may have come back up, and be able to lead new partitions that lack a
     // leader.
     const servesAgain = delta.brokers.length > 0;
-    if (!servesAgain && !delta.partitions.some(({ after }) => isNeverLed(after))) return;
+    if (!servesAgain && !delta.partitions.some(({ after }) => hasNeverHadLeader(after))) return;
     this.#again = true;
     this.#schedule(0);
   }

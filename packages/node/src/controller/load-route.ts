@@ -9,7 +9,7 @@ import { notControllerError } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
 /** The RPC route on which the active controller receives the brokers' reports of disk usage and replica sizes. */
-export const loadReportRoute = (
+export const brokerLoadReportRoute = (
   load: LoadReports,
   controller: ControllerService,
   publisher: MetadataPublisher,

@@ -26,20 +26,20 @@ import { logIndex } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type {
-  AnswerOf,
+  ControllerAnswerOf,
   ClusterDefaults,
   CommandKind,
   CommandOf,
-  Decision,
+  ControllerDecision,
 } from '@relevo/controller/commands';
-import { decideInSlices } from '@relevo/controller/decide';
+import { decideCommandInSlices } from '@relevo/controller/decide';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataRecord } from '@relevo/controller/records';
-import { replay } from '@relevo/controller/replay';
-import { encodeRecords } from '../metadata/record-codec.ts';
+import { replayMetadataRecords } from '@relevo/controller/replay';
+import { encodeMetadataRecords } from '../metadata/record-codec.ts';
 
 /** The maximum size of a metadata log entry. Only a change that must be atomic can exceed it. */
-export const ENTRY_BYTES_MAX: number = 1024 * 1024;
+export const METADATA_ENTRY_BYTES_MAX: number = 1024 * 1024;
 /**
  * The most batches of metadata changes that Raft is replicating at a time. Further changes are
  * collected for the next batch.
@@ -139,7 +139,7 @@ export class MetadataProposals {
    */
   async execute<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
-  ): Promise<AnswerOf<Kind>> {
+  ): Promise<ControllerAnswerOf<Kind>> {
     if (!this.active) {
       throw new ApiError('NOT_CONTROLLER', 'this node is not the active controller');
     }
@@ -148,7 +148,7 @@ export class MetadataProposals {
       await new Promise<void>((resolve, reject) => this.#queued.push({ resolve, reject }));
       this.#checkGeneration(generation);
     }
-    const slices = decideInSlices<Kind>(this.speculative(), command, this.#deps.defaults);
+    const slices = decideCommandInSlices<Kind>(this.speculative(), command, this.#deps.defaults);
     let next;
     let proposed = 0;
     try {
@@ -176,10 +176,14 @@ export class MetadataProposals {
   }
 
   /** Queues records for the metadata log, and resolves when they are committed. Later commands see them at once. */
-  #add({ records, atomic, splits = [] }: Omit<Decision<unknown>, 'response'>): Promise<void> {
+  #add({
+    records,
+    atomic,
+    splits = [],
+  }: Omit<ControllerDecision<unknown>, 'response'>): Promise<void> {
     const image = this.speculative();
     const at = { index: logIndex(image.index + 1), term: image.term };
-    this.#speculative = replay(image, records, at).image;
+    this.#speculative = replayMetadataRecords(image, records, at).image;
     for (const [part, from] of [0, ...splits].entries())
       this.#open.units.push({ records: records.slice(from, splits[part]), atomic });
     return this.#join(this.#open);
@@ -306,10 +310,12 @@ function entriesOf(units: readonly Unit[]): Uint8Array[] {
   const entries: Uint8Array[][] = [];
   let room = 0;
   for (const { records, atomic } of units) {
-    for (const part of atomic ? [encodeRecords(records)] : partsOf(records, RECORDS_PER_PART)) {
+    for (const part of atomic
+      ? [encodeMetadataRecords(records)]
+      : partsOf(records, RECORDS_PER_PART)) {
       if (part.length > room || entries.length === 0) {
         entries.push([]);
-        room = ENTRY_BYTES_MAX;
+        room = METADATA_ENTRY_BYTES_MAX;
       }
       entries.at(-1)?.push(part);
       room -= part.length;
@@ -322,8 +328,8 @@ function entriesOf(units: readonly Unit[]): Uint8Array[] {
 function* partsOf(records: readonly MetadataRecord[], count: number): Iterable<Uint8Array> {
   for (let from = 0; from < records.length; from += count) {
     const some = records.slice(from, from + count);
-    const part = encodeRecords(some);
-    if (part.length <= ENTRY_BYTES_MAX || count === 1) yield part;
+    const part = encodeMetadataRecords(some);
+    if (part.length <= METADATA_ENTRY_BYTES_MAX || count === 1) yield part;
     else yield* partsOf(some, 1);
   }
 }

@@ -13,7 +13,11 @@ import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/clu
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { imageToSnapshot } from '../metadata/record-codec.ts';
-import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  SCHEMAS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { registrySizeOf } from '@relevo/controller/parts/schemas';
 
@@ -208,7 +212,8 @@ export class MetadataStreams {
  */
 function piecesOf(image: ClusterImage): Content[] {
   const snapshot = imageToSnapshot(image);
-  if (levelOf(image.features, METADATA_VERSION) < SCHEMAS_LEVEL) return [{ snapshot }];
+  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < SCHEMAS_LEVEL)
+    return [{ snapshot }];
   const pieces: Content[] = [];
   let [from, size] = [0, 0];
   for (const [at, { record }] of snapshot.records.entries()) {

@@ -1,6 +1,6 @@
 /** Runs admin calls under an optimistic lock, so that a delayed call cannot undo a later one (invariant K9). */
 import { ApiError, ERRORS } from '@relevo/base/errors';
-import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
+import { TOPIC_CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
 import type { CallContext, Route } from '@relevo/base/ports';
 import { lockKeysOverlap } from '@relevo/controller/cluster/claims';
@@ -18,7 +18,7 @@ import type { ControllerService } from './controller-service.ts';
  * call changes, and run the call if there is no conflict. `routes` has the admin calls that may be
  * run this way.
  */
-export function orderedChangeRoutes(
+export function adminChangeLockRoutes(
   routes: readonly Route[],
   execute: ControllerService['execute'],
 ): Route[] {
@@ -53,8 +53,8 @@ export function orderedChangeRoutes(
   return [
     route(methods.changeInOrder, inOrder),
     route(methods.changeManyInOrder, async ({ changes }, context) => {
-      if (changes.length > CHANGES_PER_BATCH_MAX) {
-        const message = `a batch has at most ${CHANGES_PER_BATCH_MAX} changes: use several calls`;
+      if (changes.length > TOPIC_CHANGES_PER_BATCH_MAX) {
+        const message = `a batch has at most ${TOPIC_CHANGES_PER_BATCH_MAX} changes: use several calls`;
         throw new ApiError('INVALID_REQUEST', message);
       }
       return {

@@ -1,4 +1,4 @@
-import type { Member } from '@relevo/raft/configuration';
+import type { RaftMember } from '@relevo/raft/configuration';
 import type { QuorumView, VoterDescription } from '../metadata/cluster-description.ts';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 
@@ -8,7 +8,7 @@ export function quorumView(quorum: RaftDriver | undefined): QuorumView {
   if (status === undefined)
     return { controllerId: -1, term: 0, committedIndex: 0, voters: [], observers: [] };
   const { configuration, peers, nodeId, leaderId, lastIndex } = status;
-  const describe = ({ id, directoryId, address }: Member): VoterDescription => {
+  const describe = ({ id, directoryId, address }: RaftMember): VoterDescription => {
     const peer = peers.find((candidate) => candidate.id === id);
     const isUs = id === nodeId;
     return {

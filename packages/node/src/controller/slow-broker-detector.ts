@@ -15,9 +15,9 @@ import type { DegradeBroker } from '@relevo/controller/commands';
 import {
   degradedBrokers,
   describeDegradation,
-  knowsDegradation,
+  supportsBrokerDegradation,
 } from '@relevo/controller/brokers/degradation';
-import { isDegraded, isEligible } from '@relevo/controller/image';
+import { isDegraded, isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { SlowBrokers } from '@relevo/controller/brokers/slow-brokers';
@@ -92,7 +92,7 @@ export class SlowBrokerDetector {
     const nowMs = clock.monotonicMs();
     // Wait until all brokers are upgraded. Older ones report no network latency, and so would look
     // fast.
-    if (!knowsDegradation(image)) return;
+    if (!supportsBrokerDegradation(image)) return;
     this.#slow.onLatencies(id, latencies, nowMs);
     if (this.#isDeciding || nowMs - this.#reviewedMs < REVIEW_GAP_MS) return;
     this.#reviewedMs = nowMs;
@@ -127,7 +127,7 @@ export class SlowBrokerDetector {
       .sort((a, b) => b.matchIndex - a.matchIndex)
       .map(({ id }) => brokerId(id))
       .filter((id) => id !== this.#nodeId && !isDegraded(image, id))
-      .find((id) => isEligible(image, id) || !image.brokers.has(id));
+      .find((id) => isBrokerEligibleToLead(image, id) || !image.brokers.has(id));
     if (to === undefined) return;
     logger.info('handing over leadership of the quorum', { why, to });
     quorum.transferLeadership(to).catch((error: unknown) => {

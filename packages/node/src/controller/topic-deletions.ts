@@ -1,4 +1,4 @@
-/** Deletes, restores and purges topics on the active controller: on request, and as `PurgePolicy` says. */
+/** Deletes, restores and purges topics on the active controller: on request, and as `DeletedTopicPurgePolicy` says. */
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { messageOf } from '@relevo/base/errors';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
@@ -6,10 +6,10 @@ import { isWallClockSettled, route } from '@relevo/base/ports';
 import type { Counter, Ports, Route, TimerHandle } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { ClusterImage, HiddenTopic } from '@relevo/controller/image';
-import { PurgePolicy } from '@relevo/controller/topics/purge-policy';
-import type { PurgeCause } from '@relevo/controller/topics/purge-policy';
+import { DeletedTopicPurgePolicy } from '@relevo/controller/topics/purge-policy';
+import type { TopicPurgeCause } from '@relevo/controller/topics/purge-policy';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
-import { checkDeletionEnabled } from '../config/deletion-switch.ts';
+import { checkTopicDeletionEnabled } from '../config/deletion-switch.ts';
 import { deletedTopicRetentionMs } from '../config/erasure-limits.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import { notControllerError } from './controller-errors.ts';
@@ -29,16 +29,16 @@ export interface TopicDeletionsDeps extends Pick<Ports, 'clock' | 'timers' | 'lo
 
 export class TopicDeletions {
   readonly #deps: TopicDeletionsDeps;
-  readonly #policy: PurgePolicy;
-  readonly #purged: Readonly<Record<PurgeCause, Counter>>;
+  readonly #policy: DeletedTopicPurgePolicy;
+  readonly #purged: Readonly<Record<TopicPurgeCause, Counter>>;
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
   constructor(deps: TopicDeletionsDeps) {
     this.#deps = deps;
-    this.#policy = new PurgePolicy(deps.load);
+    this.#policy = new DeletedTopicPurgePolicy(deps.load);
     const { metrics, controller, image } = deps;
-    const counter = (cause: PurgeCause): Counter =>
+    const counter = (cause: TopicPurgeCause): Counter =>
       metrics.counter(
         'relevo_controller_purged_topics_total',
         'Deleted topics that this controller has purged by itself.',
@@ -83,7 +83,7 @@ export class TopicDeletions {
         return { index: image().index };
       }),
       route(methods.purgeTopic, async ({ topicId, deletedMs }) => {
-        checkDeletionEnabled(settings.current);
+        checkTopicDeletionEnabled(settings.current);
         await controller.execute({ kind: 'purgeTopic', topicId: checkedUuid(topicId), deletedMs });
         return { index: image().index };
       }),
@@ -95,7 +95,7 @@ export class TopicDeletions {
    * should stay restorable, and an empty object if it should be deleted permanently.
    */
   beforeDeleting(): { readonly hideAtMs?: number } {
-    checkDeletionEnabled(this.#deps.settings.current);
+    checkTopicDeletionEnabled(this.#deps.settings.current);
     // Callers retry this error. Waiting here could let a later change overtake the deletion.
     if (!isWallClockSettled(this.#deps.clock)) throw notControllerError(undefined);
     return this.#periodMs > 0 ? { hideAtMs: this.#deps.clock.wallMs() } : {};
@@ -150,7 +150,7 @@ export class TopicDeletions {
     }
   }
 
-  async #purge(topics: readonly HiddenTopic[], cause: PurgeCause): Promise<void> {
+  async #purge(topics: readonly HiddenTopic[], cause: TopicPurgeCause): Promise<void> {
     const { controller, logger } = this.#deps;
     const purges = topics.map(({ id: topicId, deletion: { deletedMs } }) =>
       controller.execute({ kind: 'purgeTopic', topicId, deletedMs }),

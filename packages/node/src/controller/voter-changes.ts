@@ -10,14 +10,14 @@ import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
   METADATA_VERSION,
-  MOVES_LEVEL,
+  REPLICA_MOVES_FEATURE_LEVEL,
   VACANT_VOTES_LEVEL,
-  levelOf,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { isEligible } from '@relevo/controller/image';
+import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { findMember, plannedVoterChangesOf, majorityOf } from '@relevo/raft/configuration';
-import type { Member, MembershipChange } from '@relevo/raft/configuration';
+import { findRaftMember, plannedVoterChangesOf, majorityOf } from '@relevo/raft/configuration';
+import type { RaftMember, MembershipChange } from '@relevo/raft/configuration';
 import {
   VOTER_TIMEOUT_MS,
   withVoterIntent,
@@ -31,16 +31,16 @@ const WAIT_MS = 3000;
 const RETRY_MS = 50;
 /** The smallest number of voters that survives a failure. */
 const VOTERS_SAFE = 3;
-const NEEDS_LEVEL = `needs ${METADATA_VERSION} ${MOVES_LEVEL}; "relevo cluster status" says what the cluster waits for`;
+const NEEDS_LEVEL = `needs ${METADATA_VERSION} ${REPLICA_MOVES_FEATURE_LEVEL}; "relevo cluster status" says what the cluster waits for`;
 
-export const hasObservers = ({ features }: ClusterImage): boolean =>
-  levelOf(features, METADATA_VERSION) >= MOVES_LEVEL;
+export const supportsQuorumObservers = ({ features }: ClusterImage): boolean =>
+  finalizedFeatureLevel(features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
 
 const keepsVacancies = ({ features }: ClusterImage): boolean =>
-  levelOf(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;
+  finalizedFeatureLevel(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL;
 
-export function checkAddsVoters(image: ClusterImage): void {
-  if (!hasObservers(image))
+export function checkAddingVotersSupported(image: ClusterImage): void {
+  if (!supportsQuorumObservers(image))
     throw new ApiError('UNSUPPORTED_VERSION', `adding a voter ${NEEDS_LEVEL}`);
 }
 
@@ -61,7 +61,7 @@ export class VoterChanges {
   hasVote(id: BrokerId): boolean {
     const { configuration } = this.#deps.quorum.status();
     const { returning } = plannedVoterChangesOf(configuration);
-    return findMember(configuration, id)?.voter === true || returning.includes(id);
+    return findRaftMember(configuration, id)?.voter === true || returning.includes(id);
   }
 
   /**
@@ -69,9 +69,9 @@ export class VoterChanges {
    * have that directory id. Rejects with DUPLICATE_VOTER, INVALID_REQUEST or UNSUPPORTED_VERSION.
    */
   async add(id: BrokerId, directoryId = ''): Promise<void> {
-    checkAddsVoters(this.#deps.image());
+    checkAddingVotersSupported(this.#deps.image());
     await this.#change((status) => {
-      const found = findMember(status.configuration, id);
+      const found = findRaftMember(status.configuration, id);
       if (found?.voter === true)
         throw new ApiError('DUPLICATE_VOTER', `node ${id} is already a voter`);
       if (found === undefined) {
@@ -101,7 +101,7 @@ export class VoterChanges {
   async remove(id: BrokerId, directoryId = ''): Promise<void> {
     await this.#change((status) => {
       const { configuration } = status;
-      const found = findMember(configuration, id);
+      const found = findRaftMember(configuration, id);
       const intents = withVoterIntent(plannedVoterChangesOf(configuration), id, 'removed');
       if (plannedVoterChangesOf(configuration).vacant?.includes(id) === true)
         return { kind: 'update', members: [], intents };
@@ -116,7 +116,7 @@ export class VoterChanges {
       if (other !== undefined) throw new ApiError('VOTER_NOT_FOUND', other);
       const problem = found.voter ? problemWithout(status, id) : undefined;
       if (problem !== undefined) throw invalid(problem);
-      if (hasObservers(this.#deps.image())) {
+      if (supportsQuorumObservers(this.#deps.image())) {
         return { kind: runs && found.voter ? 'demote' : 'remove', id, intents };
       }
       if (!runs) return { kind: 'remove', id };
@@ -201,7 +201,8 @@ export class VoterChanges {
   ): MembershipChange | string | undefined {
     const image = this.#deps.image();
     if (!this.hasVote(id)) return undefined;
-    if (!hasObservers(image)) return `handing over the vote of node ${id} ${NEEDS_LEVEL}`;
+    if (!supportsQuorumObservers(image))
+      return `handing over the vote of node ${id} ${NEEDS_LEVEL}`;
     const { configuration } = status;
     const { removed, vacant = [] } = plannedVoterChangesOf(configuration);
     if (removed.includes(id)) return problemWithout(status, id);
@@ -238,7 +239,7 @@ export class VoterChanges {
     // broker whose seat is still vacant, as when its decommission was cancelled.
     const isFit = (id: BrokerId): boolean =>
       image.brokers.has(id)
-        ? isEligible(image, id) && (!removed.includes(id) || vacant.includes(id))
+        ? isBrokerEligibleToLead(image, id) && (!removed.includes(id) || vacant.includes(id))
         : !removed.includes(id) &&
           !image.retiredDirectories.some(({ brokerId }) => brokerId === id);
     const rackOf = (id: BrokerId): string => image.brokers.get(id)?.rack ?? '';
@@ -305,10 +306,10 @@ export class VoterChanges {
 
 const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
 
-const listed = (members: readonly Member[]): string =>
+const listed = (members: readonly RaftMember[]): string =>
   members.map(({ id }) => id).join(', ') || 'none';
 
-const otherDirectory = ({ id, directoryId }: Member, wanted: string): string | undefined =>
+const otherDirectory = ({ id, directoryId }: RaftMember, wanted: string): string | undefined =>
   wanted === '' || wanted === directoryId
     ? undefined
     : `node ${id} has another directory id: ${directoryId}`;

@@ -9,7 +9,7 @@ import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 /** Appends a coordinator's pending records to its log, and calls `done` when all are committed or have failed. */
 type Append = (done: () => void) => void;
 
-export class AppendScheduler {
+export class CoordinatorAppendScheduler {
   readonly #clock: Clock;
   readonly #timers: Timers;
   readonly #roundMs: number;

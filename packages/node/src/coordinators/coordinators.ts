@@ -6,19 +6,19 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { DECISION_BYTES_MAX } from '@relevo/base/limits';
-import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import { COORDINATOR_BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { CallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
-import { groupPartition } from '@relevo/domain/groups-topic';
+import type { CoordinatorCallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
+import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import type { BrokerCall, BrokerCalls } from '../peers/broker-calls.ts';
 import type { ShardCall, ShardRequest } from '../peers/calls/shard-call.ts';
 import { changedTopics } from './image-catalog.ts';
 import type { InternalTopics } from './internal-topics.ts';
-import { ShardHost } from './shard-host.ts';
-import type { ShardHostDeps, ShardHostOptions } from './shard-host.ts';
+import { CoordinatorShardHost } from './shard-host.ts';
+import type { ShardHostDeps, CoordinatorShardHostOptions } from './shard-host.ts';
 
 /** The estimated memory of one call that waits for a coordinator's answer. */
 const CALL_BYTES = 1024;
@@ -29,10 +29,10 @@ export interface CoordinatorsDeps extends ShardHostDeps {
   readonly brokerCalls: BrokerCalls;
 }
 
-export interface CoordinatorsOptions<Calls extends CallTable<Calls>, Notice> extends Omit<
-  ShardHostOptions<RequestOf<Calls>, ResponseOf<Calls>, Notice>,
-  'topic'
-> {
+export interface CoordinatorsOptions<
+  Calls extends CoordinatorCallTable<Calls>,
+  Notice,
+> extends Omit<CoordinatorShardHostOptions<RequestOf<Calls>, ResponseOf<Calls>, Notice>, 'topic'> {
   readonly call: ShardCall<Calls>;
   readonly brokerId: BrokerId;
   /** The lowest `metadata.version` at which the coordinators' internal topic can be created. */
@@ -62,7 +62,7 @@ export interface LocatedCoordinator {
   readonly partition: number;
 }
 
-export interface LocalCallOptions {
+export interface LocalCoordinatorCallOptions {
   /** Called when the request is submitted, with a function that stops waiting for the coordinator's answer. */
   readonly onStart?: (forget: () => void) => void;
 }
@@ -73,17 +73,17 @@ export interface LocalCallOptions {
  * NOT_COORDINATOR, THROTTLED and DISK_FULL. After COORDINATOR_NOT_AVAILABLE or NOT_COORDINATOR, the
  * change may still have been made.
  */
-export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
+export class Coordinators<Calls extends CoordinatorCallTable<Calls>, Notice = never> {
   readonly #deps: CoordinatorsDeps;
   readonly #options: CoordinatorsOptions<Calls, Notice>;
-  readonly #host: ShardHost<RequestOf<Calls>, ResponseOf<Calls>, Notice>;
+  readonly #host: CoordinatorShardHost<RequestOf<Calls>, ResponseOf<Calls>, Notice>;
   readonly #forward: BrokerCall<ShardRequest<Calls>, ResponseOf<Calls>>;
   #creating: Promise<void> | undefined;
 
   constructor(deps: CoordinatorsDeps, options: CoordinatorsOptions<Calls, Notice>) {
     this.#deps = deps;
     this.#options = options;
-    this.#host = new ShardHost(deps, { ...options, topic: options.call.name });
+    this.#host = new CoordinatorShardHost(deps, { ...options, topic: options.call.name });
     deps.internalTopics.coordinators.set(options.call.name, {
       host: this.#host,
       create: async () => this.topic ?? this.#create(),
@@ -114,7 +114,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   /** The partition that has the state of `key`; undefined: the topic does not exist yet. */
   partitionOf(key: string): number | undefined {
     const { topic } = this;
-    return topic && groupPartition(key, topic.partitions.length);
+    return topic && coordinatorPartitionOfGroup(key, topic.partitions.length);
   }
 
   /** Returns the partitions of the internal topic that this broker leads, and so coordinates. */
@@ -127,7 +127,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   /** Finds the coordinator of `key`. Creates the internal topic on first use. */
   async locate(key: string): Promise<LocatedCoordinator> {
     const topic = this.topic ?? (await this.#create());
-    const partition = groupPartition(key, topic.partitions.length);
+    const partition = coordinatorPartitionOfGroup(key, topic.partitions.length);
     const known = topic.partitions[partition];
     if (known !== undefined && known.leader !== NO_BROKER) {
       return { brokerId: known.leader, partition };
@@ -174,7 +174,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     key: string,
     kind: Kind,
     request: Calls[Kind][0],
-    options?: LocalCallOptions,
+    options?: LocalCoordinatorCallOptions,
   ): Promise<Calls[Kind][1]> {
     const partition = this.partitionOf(key);
     if (partition !== undefined) return this.callShard(partition, kind, request, options);
@@ -190,7 +190,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     partition: number,
     kind: Kind,
     request: Calls[Kind][0],
-    { onStart }: LocalCallOptions = {},
+    { onStart }: LocalCoordinatorCallOptions = {},
   ): Promise<Calls[Kind][1]> {
     return new Promise((resolve, reject) => {
       const asked: RequestOf<Calls> = { kind, request };
@@ -217,10 +217,15 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
       requests.forEach((request, at) => {
         const asked: RequestOf<Calls> = { kind, request };
         const bytes = CALL_BYTES + (this.#options.sizeOf?.(asked) ?? 0);
-        this.#host.call(groupPartition(keyOf(request), partitions), asked, bytes, (outcome) => {
-          if ('response' in outcome) responses[at] = outcome.response;
-          if (--left === 0) resolve(responses);
-        });
+        this.#host.call(
+          coordinatorPartitionOfGroup(keyOf(request), partitions),
+          asked,
+          bytes,
+          (outcome) => {
+            if ('response' in outcome) responses[at] = outcome.response;
+            if (--left === 0) resolve(responses);
+          },
+        );
       });
     });
   }
@@ -233,7 +238,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     const { image, internalTopics } = this.#deps;
     const { name } = this.#options.call;
     const { names, level, partitions, replicationFactor } = this.#options;
-    if (levelOf(image().features, METADATA_VERSION) < level) {
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < level) {
       const message = `${names.feature} need metadata.version ${level}: they work as soon as all nodes run a version that supports it`;
       throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
     }
@@ -242,7 +247,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
       ['segment.bytes', String(this.#options.segmentBytes)],
       // Set the size limit explicitly: the cluster's default may be too low for a coordinator's
       // batches.
-      ['max.message.bytes', String(DECISION_BYTES_MAX)],
+      ['max.message.bytes', String(COORDINATOR_BATCH_BYTES_MAX)],
       ...Object.entries(this.#options.topicConfig ?? {}),
     ]);
     const topic = { name, partitions, replicationFactor, config };

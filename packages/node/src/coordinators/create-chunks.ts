@@ -2,9 +2,12 @@
 import { brokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import { TIMELINES_LEVEL } from '@relevo/controller/cluster/features';
-import { isObsoleteState } from '@relevo/controller/mirrors/mirror-moments';
-import { CHUNKS_TOPIC, ChunkShard } from '@relevo/coordination/mirrors/chunk-shard';
-import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
+import { isMirrorSnapshotObsolete } from '@relevo/controller/mirrors/mirror-moments';
+import {
+  MIRROR_STATE_CHUNKS_TOPIC,
+  MirrorStateChunkShard,
+} from '@relevo/coordination/mirrors/chunk-shard';
+import type { MirrorStateChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import { MirrorPeersService as methods, storedChunk } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { NodeComponent } from '../component.ts';
@@ -21,8 +24,8 @@ export function createStateChunkStore(
   deps: CoordinatorsDeps,
 ): Pick<CreateMirrorsDeps, 'chunks'> & { readonly component: NodeComponent } {
   const replicationSetting = 'offsets.topic.replication.factor';
-  const coordinators = new Coordinators<ChunkCalls>(deps, {
-    call: localShardCall<ChunkCalls>(CHUNKS_TOPIC),
+  const coordinators = new Coordinators<MirrorStateChunkCalls>(deps, {
+    call: localShardCall<MirrorStateChunkCalls>(MIRROR_STATE_CHUNKS_TOPIC),
     brokerId: brokerId(config['node.id']),
     level: TIMELINES_LEVEL,
     partitions: 1,
@@ -30,11 +33,13 @@ export function createStateChunkStore(
     segmentBytes: config['offsets.topic.segment.bytes'],
     names: { feature: "mirrors' moments", key: 'mirror', replicationSetting },
     newShard: () =>
-      new ChunkShard((mirror, stateId) => isObsoleteState(deps.image(), mirror, stateId)),
+      new MirrorStateChunkShard((mirror, stateId) =>
+        isMirrorSnapshotObsolete(deps.image(), mirror, stateId),
+      ),
   });
   const call = async (
-    kind: keyof ChunkCalls,
-    chunk: ChunkCalls['read'][0],
+    kind: keyof MirrorStateChunkCalls,
+    chunk: MirrorStateChunkCalls['read'][0],
   ): Promise<Uint8Array> => {
     const { brokerId: broker } = await coordinators.locate(chunk.mirror);
     return (await deps.brokerCalls.call(broker, METHODS[kind], storedChunk(chunk), DEADLINE_MS))

@@ -1,7 +1,7 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -13,19 +13,19 @@ import type { NodeComponent } from '../component.ts';
 import { groupSettingsOf } from '../config/group-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
-import { shareDefaultsOf } from '../config/share-group-config.ts';
+import { shareGroupDefaultsOf } from '../config/share-group-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { InternalTopics } from './internal-topics.ts';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
-import { MinOffsetSender } from './min-offset-sender.ts';
+import { MinCommittedOffsetSender } from './min-offset-sender.ts';
 import { GroupCoordinators } from './group-coordinators.ts';
 import { ImageTopicCatalog } from './image-catalog.ts';
 
 export interface CreateGroupCoordinatorsDeps extends Ports {
   readonly expiry: ExpiryClock;
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
@@ -50,7 +50,7 @@ export function createGroupCoordinators(
     isExpiryPaused,
   }));
   const newMemberId = (): string => uuidFromBytes(random.bytes(16));
-  const shareDefaults = shareDefaultsOf(config);
+  const shareDefaults = shareGroupDefaultsOf(config);
   const shareTimes = (group: string): ShareSettings =>
     shareSettingsOf(image(), group, shareDefaults);
   const groups = new GroupCoordinators(
@@ -66,7 +66,7 @@ export function createGroupCoordinators(
       segmentBytes: config['offsets.topic.segment.bytes'],
     },
   );
-  const minOffsets = new MinOffsetSender({
+  const minOffsets = new MinCommittedOffsetSender({
     ...deps,
     localId: brokerId(config['node.id']),
     brokerEpoch: () => deps.lifecycle?.brokerEpoch,

@@ -1,15 +1,19 @@
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Clock, Crc32c } from '@relevo/base/ports';
-import type { CoordinatorRecord, ShardMarker, ShardProducer } from '@relevo/coordination/shard';
+import type {
+  CoordinatorRecord,
+  ShardTransactionMarker,
+  ShardProducer,
+} from '@relevo/coordination/shard';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import type { BatchOptions } from '@relevo/record/batch-builder';
+import type { BatchBuilderOptions } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { encodeControlBatch } from '@relevo/record/control-batch';
 
 /** The most bytes that a record without headers needs besides its key and value. */
 const HEADERLESS_OVERHEAD_MAX = 32;
 
-export interface BuiltBatch {
+export interface BuiltCoordinatorBatch {
   readonly bytes: Uint8Array;
   readonly count: number;
 }
@@ -22,7 +26,7 @@ export class CoordinatorBatchBuilder {
   readonly #clock: Clock;
   readonly #crc32c: Crc32c;
   /** The finished batches that have not been taken yet, oldest first. */
-  readonly #full: BuiltBatch[] = [];
+  readonly #full: BuiltCoordinatorBatch[] = [];
   readonly #builder = new BatchBuilder(1024);
 
   constructor(deps: { readonly clock: Clock; readonly crc32c: Crc32c }) {
@@ -54,7 +58,7 @@ export class CoordinatorBatchBuilder {
     return fits;
   }
 
-  addMarker(marker: ShardMarker): void {
+  addMarker(marker: ShardTransactionMarker): void {
     this.#close();
     const record = { type: marker.result, coordinatorEpoch: marker.coordinatorEpoch };
     const options = { ...identityOf(marker), timestampMs: this.#clock.wallMs() };
@@ -62,12 +66,12 @@ export class CoordinatorBatchBuilder {
   }
 
   /** Removes and returns all batches, oldest first. */
-  take(): readonly BuiltBatch[] {
+  take(): readonly BuiltCoordinatorBatch[] {
     this.#close();
     return this.#full.splice(0);
   }
 
-  #close(options: BatchOptions = {}): void {
+  #close(options: BatchBuilderOptions = {}): void {
     const { count } = this.#builder;
     if (count > 0) this.#full.push({ bytes: this.#builder.build(options, this.#crc32c), count });
   }
@@ -75,7 +79,7 @@ export class CoordinatorBatchBuilder {
 
 const identityOf = (
   producer: ShardProducer,
-): Pick<BatchOptions, 'producerId' | 'producerEpoch'> => ({
+): Pick<BatchBuilderOptions, 'producerId' | 'producerEpoch'> => ({
   producerId: producer.producerId as ProducerId,
   producerEpoch: producer.producerEpoch as ProducerEpoch,
 });

@@ -6,8 +6,8 @@ import type { Route } from '@relevo/base/ports';
 import {
   GROUPS_LEVEL,
   METADATA_VERSION,
-  UNDO_LEVEL,
-  levelOf,
+  TOPIC_UNDELETE_FEATURE_LEVEL,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
@@ -18,16 +18,16 @@ import type {
   GroupSummary,
   MemberInEpoch,
   OffsetCopyRound,
-  RenewalAnswers,
+  MemberRenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
 import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
-import type { Shard, ShardProducer } from '@relevo/coordination/shard';
+import type { CoordinatorStateShard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '@relevo/replicas/partition-io';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { BrokerCall } from '../peers/broker-calls.ts';
-import { CALL_GROUP, GROUP_SHARD_CALL, LIST_GROUPS } from '../peers/calls/groups.ts';
+import { FORWARDED_GROUP_CALL, GROUP_SHARD_CALL, LIST_GROUPS } from '../peers/calls/groups.ts';
 import type {
   ForwardedGroupCall,
   ForwardedGroupRequest,
@@ -41,9 +41,13 @@ import {
 import { checkShareGroupsSupported } from './share-level.ts';
 import type { ShareGroupSupportDeps } from './share-level.ts';
 import { Coordinators } from './coordinators.ts';
-import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
-import { offsetsOfCoordinators } from './min-offset-sender.ts';
-import type { CoordinatorOffsets } from './min-offset-sender.ts';
+import type {
+  CoordinatorsDeps,
+  LocalCoordinatorCallOptions,
+  LocatedCoordinator,
+} from './coordinators.ts';
+import { minOffsetsOfCoordinators } from './min-offset-sender.ts';
+import type { CoordinatorMinOffsets } from './min-offset-sender.ts';
 import type { SingleGroupCallKind, GroupCoordinatorAccess, ListedGroups } from './group-host.ts';
 import { TxnOffsetCommitGuards } from './marker-guards.ts';
 import type { TxnOffsetCommitGuard } from './marker-guards.ts';
@@ -58,7 +62,7 @@ const LIST_DEADLINE_MS = 3_000;
 
 export interface GroupCoordinatorsDeps extends ShareGroupSupportDeps, CoordinatorsDeps {
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
-  readonly newShard: () => Shard<GroupRequest, GroupResponse, HeartbeatNowNotice>;
+  readonly newShard: () => CoordinatorStateShard<GroupRequest, GroupResponse, HeartbeatNowNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
 }
 
@@ -110,9 +114,13 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
       },
     });
     const { brokerCalls: calls } = deps;
-    this.#callAt = calls.define(CALL_GROUP, ({ kind, request }) => this.callHere(kind, request), {
-      older: legacyGroupCall(calls),
-    });
+    this.#callAt = calls.define(
+      FORWARDED_GROUP_CALL,
+      ({ kind, request }) => this.callHere(kind, request),
+      {
+        older: legacyGroupCall(calls),
+      },
+    );
     this.#listAt = calls.define(LIST_GROUPS, () => this.listHere(), {
       older: legacyGroupList(calls),
     });
@@ -158,7 +166,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
   async callHere<Kind extends SingleGroupCallKind>(
     kind: Kind,
     request: GroupCalls[Kind][0],
-    options?: LocalCallOptions,
+    options?: LocalCoordinatorCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
     if (isShareCall(kind)) checkShareGroupsSupported(this.#deps);
     // The cast is safe, because `GroupCalls` pairs each kind with its request.
@@ -190,7 +198,8 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
    */
   #mayMissRestore({ topics = [] }: FetchOffsets): boolean {
     const { features, hiddenTopics, topicsByName } = this.#deps.image();
-    if (levelOf(features, METADATA_VERSION) < UNDO_LEVEL) return false;
+    if (finalizedFeatureLevel(features, METADATA_VERSION) < TOPIC_UNDELETE_FEATURE_LEVEL)
+      return false;
     return hiddenTopics.size > 0 || topics.some(({ topic }) => !topicsByName.has(topic));
   }
 
@@ -241,7 +250,10 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
    * Renews the sessions of several members, whose groups are all in this partition of
    * `__consumer_offsets`.
    */
-  renewMembers(partition: number, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
+  renewMembers(
+    partition: number,
+    members: readonly MemberInEpoch[],
+  ): Promise<MemberRenewalAnswers> {
     return this.#coordinators.callShard(partition, 'renewMembers', members);
   }
 
@@ -261,8 +273,8 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
    * Returns the lowest offsets that groups have committed in the partitions of `topics`, from each
    * coordinator on this broker that answers.
    */
-  lowestOffsets(topics: ReadonlySet<string>): Promise<readonly CoordinatorOffsets[]> {
-    return offsetsOfCoordinators(this.#coordinators.topic, this.#deps.partitions, (partition) =>
+  lowestOffsets(topics: ReadonlySet<string>): Promise<readonly CoordinatorMinOffsets[]> {
+    return minOffsetsOfCoordinators(this.#coordinators.topic, this.#deps.partitions, (partition) =>
       this.#coordinators.callShard(partition, 'lowestOffsets', { topics }),
     );
   }

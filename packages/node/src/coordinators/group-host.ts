@@ -3,7 +3,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { GroupCallKind } from '@relevo/coordination/groups/group-shard';
 import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group-calls';
 import type { ForwardedGroupCall } from '../peers/calls/groups.ts';
-import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
+import type { LocalCoordinatorCallOptions, LocatedCoordinator } from './coordinators.ts';
 
 /** The kinds of calls to a group coordinator whose request names a single group. */
 export type SingleGroupCallKind = Exclude<
@@ -31,7 +31,7 @@ export interface GroupCoordinatorAccess {
   callHere<Kind extends SingleGroupCallKind>(
     kind: Kind,
     request: GroupCalls[Kind][0],
-    options?: LocalCallOptions,
+    options?: LocalCoordinatorCallOptions,
   ): Promise<GroupCalls[Kind][1]>;
   /** Calls the group's coordinator, on this or another broker. */
   call<Kind extends ForwardedGroupCall>(

@@ -1,10 +1,10 @@
 import type { Uuid } from '@relevo/base/ids';
-import { hasTimelines } from '@relevo/controller/cluster/features';
+import { supportsTopicTimelines } from '@relevo/controller/cluster/features';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { followsSource } from '@relevo/controller/parts/mirrors';
+import { isTopicStillMirrored } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import { decideAction, topicStateError } from '@relevo/controller/topics/topic-state';
+import { topicStateVerdict, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { CallRefusal } from '@relevo/coordination/shard';
 
@@ -37,15 +37,15 @@ export class ImageTopicCatalog implements TopicCatalog {
 
   isMirrored(topicId: string): boolean {
     const entry = this.#image().mirroredTopics.get(topicId as Uuid);
-    return entry !== undefined && followsSource(entry);
+    return entry !== undefined && isTopicStillMirrored(entry);
   }
 
   isReadOnly(topicId: string): boolean {
-    return decideAction(this.#image(), topicId as Uuid, 'write') !== 'allowed';
+    return topicStateVerdict(this.#image(), topicId as Uuid, 'write') !== 'allowed';
   }
 
   hasTimelines(): boolean {
-    return hasTimelines(this.#image());
+    return supportsTopicTimelines(this.#image());
   }
 
   stateChangeRefusal(topicId: string, action: string): CallRefusal | undefined {

@@ -4,7 +4,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
-import type { ShardHost } from './shard-host.ts';
+import type { CoordinatorShardHost } from './shard-host.ts';
 
 export interface InternalTopicsDeps {
   readonly random: Random;
@@ -26,7 +26,7 @@ export interface InternalTopic {
 
 /** Gives access to this broker's coordinators for one internal topic, such as `__consumer_offsets`. */
 export interface TopicCoordinators {
-  readonly host: Pick<ShardHost<never, unknown, unknown>, 'flush' | 'adopt'>;
+  readonly host: Pick<CoordinatorShardHost<never, unknown, unknown>, 'flush' | 'adopt'>;
   readonly create: () => Promise<LiveTopic>;
 }
 

@@ -15,7 +15,7 @@ const RECORDS_PER_SLICE = 10_000;
  * slice in each event-loop turn. So heartbeats are answered in time, however many coordinators move
  * to this broker.
  */
-export class LoadTimeSlicer {
+export class CoordinatorLoadTimeSlicer {
   readonly #clock: Clock;
   readonly #timers: Timers;
   readonly #waiting: (() => void)[] = [];
@@ -27,9 +27,9 @@ export class LoadTimeSlicer {
   }
 
   /** Resolves with a time slice when it is the caller's turn to load records. */
-  next(): Promise<LoadTimeSlice> {
+  next(): Promise<CoordinatorLoadTimeSlice> {
     return new Promise((resolve) => {
-      this.#waiting.push(() => resolve(new LoadTimeSlice(this.#clock)));
+      this.#waiting.push(() => resolve(new CoordinatorLoadTimeSlice(this.#clock)));
       this.#schedule();
     });
   }
@@ -45,7 +45,7 @@ export class LoadTimeSlicer {
   }
 }
 
-export class LoadTimeSlice {
+export class CoordinatorLoadTimeSlice {
   readonly #clock: Clock;
   readonly #endMs: number;
   #records = 0;

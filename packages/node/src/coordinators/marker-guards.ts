@@ -5,7 +5,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ShardProducer } from '@relevo/coordination/shard';
-import { endsEpoch } from '@relevo/coordination/shard-producers';
+import { markerEndsProducerEpoch } from '@relevo/coordination/shard-producers';
 import type {
   PartitionAddress,
   PartitionIo,
@@ -47,7 +47,11 @@ export class TxnOffsetCommitGuards {
     }
     let hasEnded = false;
     const watcher: Watcher = (marker) => {
-      hasEnded ||= endsEpoch(marker.producerEpoch, marker.transactionVersion, producerEpoch);
+      hasEnded ||= markerEndsProducerEpoch(
+        marker.producerEpoch,
+        marker.transactionVersion,
+        producerEpoch,
+      );
     };
     const watchers = this.#watchers.get(producerId) ?? new Set();
     this.#watchers.set(producerId, watchers.add(watcher));

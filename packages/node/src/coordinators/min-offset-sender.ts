@@ -14,7 +14,7 @@ import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
+import type { LowestCommittedOffset } from '@relevo/coordination/groups/group-calls';
 import { MIN_OFFSETS_PER_REPORT_MAX } from '@relevo/replicas/partition-io';
 import {
   GroupFloorsService as methods,
@@ -30,7 +30,7 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
 
 /** How often leaders are sent the groups' minimum committed offsets. Reports expire, but only much later. */
-export const REPORT_INTERVAL_MS = 5_000;
+export const MIN_OFFSET_REPORT_INTERVAL_MS = 5_000;
 /**
  * The shorter delay of the next report after a group commits an offset below the reported minimum.
  */
@@ -38,26 +38,26 @@ const HURRY_MS = 50;
 const ANSWER_MS = 2_000;
 
 /** The minimum committed offsets among the groups of one coordinator on this broker. */
-export interface CoordinatorOffsets {
+export interface CoordinatorMinOffsets {
   /** The partition of the internal topic, such as `__consumer_offsets`, that this coordinator owns. */
   readonly partition: number;
   readonly leaderEpoch: LeaderEpoch;
-  readonly lowest: readonly LowestOffset[];
+  readonly lowest: readonly LowestCommittedOffset[];
 }
 
 type Topics = ClusterImage['topicsById'];
 
-type GroupOffset = Omit<LowestOffset, 'group'>;
+type GroupOffset = Omit<LowestCommittedOffset, 'group'>;
 
 /**
  * Asks this broker's coordinators of the internal topic `topic` for their minimum committed
  * offsets. Coordinators that refuse are left out.
  */
-export async function offsetsOfCoordinators(
+export async function minOffsetsOfCoordinators(
   topic: LiveTopic | undefined,
   io: Pick<PartitionIo, 'led'>,
-  ask: (partition: number) => Promise<readonly LowestOffset[]>,
-): Promise<readonly CoordinatorOffsets[]> {
+  ask: (partition: number) => Promise<readonly LowestCommittedOffset[]>,
+): Promise<readonly CoordinatorMinOffsets[]> {
   const { id: topicId = '', partitions = [] } = topic ?? {};
   const answers = [...partitions.keys()].map(async (partition) => {
     const led = io.led({ topicId, partition });
@@ -91,10 +91,12 @@ export interface MinOffsetSenderDeps {
    * Returns the minimum committed offsets in `topics` from each coordinator on this broker, except
    * those that are still loading or do not answer.
    */
-  readonly lowestOffsets: (topics: ReadonlySet<string>) => Promise<readonly CoordinatorOffsets[]>;
+  readonly lowestOffsets: (
+    topics: ReadonlySet<string>,
+  ) => Promise<readonly CoordinatorMinOffsets[]>;
 }
 
-export class MinOffsetSender {
+export class MinCommittedOffsetSender {
   readonly #deps: MinOffsetSenderDeps;
   readonly #protects = new WeakMap<LiveTopic, boolean>();
   /** Caches the names of the topics with `group.protects.retention`, until the topics' metadata changes. */
@@ -112,7 +114,7 @@ export class MinOffsetSender {
   }
 
   start(): void {
-    const waitMs = this.#isReportDueEarly ? HURRY_MS : REPORT_INTERVAL_MS;
+    const waitMs = this.#isReportDueEarly ? HURRY_MS : MIN_OFFSET_REPORT_INTERVAL_MS;
     this.#timer = this.#deps.timers.after(waitMs, () => {
       this.#timer = undefined;
       this.#isReportDueEarly = false;
@@ -255,12 +257,12 @@ export class MinOffsetSender {
 }
 
 /** Minimum committed offsets, by topic name and partition. */
-type Lowest = ReadonlyMap<string, ReadonlyMap<number, LowestOffset>>;
+type Lowest = ReadonlyMap<string, ReadonlyMap<number, LowestCommittedOffset>>;
 
-function lowestOf(offsets: readonly CoordinatorOffsets[]): Lowest {
-  const all = new Map<string, Map<number, LowestOffset>>();
+function lowestOf(offsets: readonly CoordinatorMinOffsets[]): Lowest {
+  const all = new Map<string, Map<number, LowestCommittedOffset>>();
   for (const each of offsets.flatMap(({ lowest }) => lowest)) {
-    const ofTopic = all.get(each.topic) ?? new Map<number, LowestOffset>();
+    const ofTopic = all.get(each.topic) ?? new Map<number, LowestCommittedOffset>();
     all.set(each.topic, ofTopic);
     if (each.offset < (ofTopic.get(each.partition)?.offset ?? Infinity)) {
       ofTopic.set(each.partition, each);

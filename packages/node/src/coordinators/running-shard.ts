@@ -16,18 +16,21 @@ import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
-import type { StateImporter, StateImport } from '@relevo/coordination/carried/entries';
+import type { ReportStateHeapBytes, StateMemoryBudgets } from '@relevo/base/state-budgets';
+import type {
+  MirroredStateImporter,
+  MirroredStateImport,
+} from '@relevo/coordination/carried/entries';
 import type {
   CallId,
   CallRefusal,
   CoordinatorRecord,
-  Decision,
-  Now,
-  Reply,
-  Shard,
+  CoordinatorDecision,
+  CoordinatorTime,
+  CoordinatorReply,
+  CoordinatorStateShard,
 } from '@relevo/coordination/shard';
-import { EMPTY_DECISION } from '@relevo/coordination/shard';
+import { EMPTY_COORDINATOR_DECISION } from '@relevo/coordination/shard';
 import type {
   AppendOutcome,
   HostedPartition,
@@ -35,11 +38,11 @@ import type {
   PartitionAddress,
 } from '@relevo/replicas/partition-io';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
-import type { AppendScheduler } from './append-scheduler.ts';
+import type { CoordinatorAppendScheduler } from './append-scheduler.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
 import { CoordinatorBatchBuilder } from './decision-batch.ts';
 import type { SessionClock } from './session-clock.ts';
-import { replayLog } from './shard-log.ts';
+import { replayCoordinatorLog } from './shard-log.ts';
 import type { ShardLogDeps } from './shard-log.ts';
 
 /** How long a coordinator's reply may wait for the replicas to commit its records. */
@@ -71,7 +74,7 @@ const SHORTAGE_GRACE_MS = 10_000;
 /** State imported from a mirror's source is committed in batches of about this many bytes, or this many updates. */
 const [ADOPTION_BYTES, ADOPTION_STEPS] = [256 * 1024, 2_000];
 
-export type ShardCallOutcome<Response> = Reply<Response>['outcome'];
+export type ShardCallOutcome<Response> = CoordinatorReply<Response>['outcome'];
 export type ShardReplyCallback<Response> = (outcome: ShardCallOutcome<Response>) => void;
 
 interface EarlyCall<Request, Response> {
@@ -81,30 +84,31 @@ interface EarlyCall<Request, Response> {
 }
 
 export interface RunningShardDeps extends ShardLogDeps {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly clock: Clock;
   readonly expiry: ExpiryClock;
   readonly timers: Timers;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
   readonly sessions: SessionClock;
-  readonly rounds: AppendScheduler;
+  readonly rounds: CoordinatorAppendScheduler;
   readonly metrics: CoordinatorMetrics;
 }
 
-export interface ShardEvents<Notice> {
+export interface CoordinatorShardEvents<Notice> {
   readonly notify: (notice: Notice) => void;
   /** Called when the coordinator has stopped after an error, and must reload its state from the log. */
   readonly failed: () => void;
 }
 
-export class RunningShard<Request, Response, Notice> {
-  readonly #shard: Shard<Request, Response, Notice> & Partial<StateImporter>;
+export class RunningCoordinatorShard<Request, Response, Notice> {
+  readonly #shard: CoordinatorStateShard<Request, Response, Notice> &
+    Partial<MirroredStateImporter>;
   readonly #partition: HostedPartition;
   readonly #epoch: LeaderEpoch;
   readonly #deps: RunningShardDeps;
-  readonly #reportSizes: ReportSizes;
-  readonly #events: ShardEvents<Notice>;
+  readonly #reportSizes: ReportStateHeapBytes;
+  readonly #events: CoordinatorShardEvents<Notice>;
   readonly #batches: CoordinatorBatchBuilder;
   /** Requests that wait until the coordinator has loaded its state and knows that the state is up to date. */
   readonly #awaitingLoad = new Map<CallId, EarlyCall<Request, Response>>();
@@ -114,7 +118,7 @@ export class RunningShard<Request, Response, Notice> {
   /** The reply callbacks of the requests that the coordinator has accepted but not answered yet. */
   readonly #callers = new Map<CallId, ShardReplyCallback<Response>>();
   /** Replies that are held back until the records written for their requests are committed. */
-  readonly #waiting = new ProducePurgatory<Decision<Response, Notice>>();
+  readonly #waiting = new ProducePurgatory<CoordinatorDecision<Response, Notice>>();
   #state: 'loading' | 'serving' | 'closed' = 'loading';
   #isReplayed = false;
   /**
@@ -125,7 +129,7 @@ export class RunningShard<Request, Response, Notice> {
   /** The log end offset once all batches that were handed to the partition are appended. */
   #appendedTo: Offset;
   #highWatermark: Offset;
-  /** Whether an append is already scheduled for the next round of `AppendScheduler`. */
+  /** Whether an append is already scheduled for the next round of `CoordinatorAppendScheduler`. */
   #isAppendDue = false;
   /** The number of appended batches that still wait for their commit. */
   #appends = 0;
@@ -143,10 +147,10 @@ export class RunningShard<Request, Response, Notice> {
   #lastCommit = 0;
 
   constructor(
-    shard: Shard<Request, Response, Notice>,
+    shard: CoordinatorStateShard<Request, Response, Notice>,
     { held, leaderEpoch, logEndOffset, highWatermark }: LeaderPartitionState,
     deps: RunningShardDeps,
-    events: ShardEvents<Notice>,
+    events: CoordinatorShardEvents<Notice>,
   ) {
     this.#shard = shard;
     this.#partition = held;
@@ -188,7 +192,12 @@ export class RunningShard<Request, Response, Notice> {
     const part = { at: { topicId, partition }, leaderEpoch, from, to: this.#nextOffset };
     let records: number;
     try {
-      records = await replayLog(this.#deps, part, this.#shard, () => this.#state === 'loading');
+      records = await replayCoordinatorLog(
+        this.#deps,
+        part,
+        this.#shard,
+        () => this.#state === 'loading',
+      );
     } catch (error) {
       this.#failed('its log could not be loaded', error);
       return;
@@ -328,7 +337,7 @@ export class RunningShard<Request, Response, Notice> {
     });
   }
 
-  async adopt(adoption: StateImport, check: () => void): Promise<void> {
+  async adopt(adoption: MirroredStateImport, check: () => void): Promise<void> {
     this.#checkLatest();
     check();
     let [batch, bytes]: [(readonly CoordinatorRecord[])[], number] = [[], 0];
@@ -391,7 +400,7 @@ export class RunningShard<Request, Response, Notice> {
 
   rightsChanged(): void {
     if (this.#state === 'serving')
-      this.#decide(() => this.#shard.rightsChanged?.() ?? EMPTY_DECISION);
+      this.#decide(() => this.#shard.rightsChanged?.() ?? EMPTY_COORDINATOR_DECISION);
   }
 
   topicsChanged(names: ReadonlySet<string>): void {
@@ -453,7 +462,10 @@ export class RunningShard<Request, Response, Notice> {
     }
   }
 
-  #decide(ask: (now: Now) => Decision<Response, Notice>, isTick = false): void {
+  #decide(
+    ask: (now: CoordinatorTime) => CoordinatorDecision<Response, Notice>,
+    isTick = false,
+  ): void {
     const { sessions, clock, expiry } = this.#deps;
     try {
       // Read the clock for group members' session timeouts. All of this topic's coordinators on the
@@ -476,7 +488,7 @@ export class RunningShard<Request, Response, Notice> {
    * replies once they are committed. Returns false if the records could not be written; the
    * decision then has no effect.
    */
-  #applyDecision(decision: Decision<Response, Notice>): boolean {
+  #applyDecision(decision: CoordinatorDecision<Response, Notice>): boolean {
     const { records, marker, replies, notices } = decision;
     const refusal = records.length > 0 || marker !== undefined ? this.#write(decision) : undefined;
     if (refusal !== undefined) {
@@ -495,7 +507,11 @@ export class RunningShard<Request, Response, Notice> {
    * Queues a decision's records for the next append, and applies them to the shard's state. Returns
    * a refusal instead if they cannot be written.
    */
-  #write({ records, producer, marker }: Decision<Response, Notice>): CallRefusal | undefined {
+  #write({
+    records,
+    producer,
+    marker,
+  }: CoordinatorDecision<Response, Notice>): CallRefusal | undefined {
     const led = this.#led;
     if (!this.#isWritable(led)) {
       this.#hasDropped = true;
@@ -587,12 +603,12 @@ export class RunningShard<Request, Response, Notice> {
     else if (this.#led?.leaderEpoch === this.#epoch) this.#failed(outcome.message);
   }
 
-  #deliver({ replies, notices }: Decision<Response, Notice>): void {
+  #deliver({ replies, notices }: CoordinatorDecision<Response, Notice>): void {
     for (const { to, outcome } of replies) this.#answer(to, outcome);
     for (const notice of notices) this.#events.notify(notice);
   }
 
-  #refuse(replies: readonly Reply<Response>[], refusal: CallRefusal): void {
+  #refuse(replies: readonly CoordinatorReply<Response>[], refusal: CallRefusal): void {
     for (const { to } of replies) this.#answer(to, { refusal });
   }
 

@@ -11,7 +11,7 @@ import type {
   ScheduleDeclaration,
   ScheduleId,
 } from '@relevo/coordination/schedules/stored-schedule';
-import { CATCH_UPS } from '@relevo/domain/schedules';
+import { SCHEDULE_CATCH_UP_POLICIES } from '@relevo/domain/schedules';
 import {
   SchedulePeersService as methods,
   peerSchedule,
@@ -63,7 +63,7 @@ const toWire = (fields: Partial<Fields>): PeerSchedule =>
   peerSchedule({ catchUp: 'latest', ...fields, timing: scheduleTiming(fields.timing) });
 
 function fromWire({ owner, timing, ...fields }: PeerSchedule): Fields {
-  const catchUp = CATCH_UPS.find((one) => one === fields.catchUp);
+  const catchUp = SCHEDULE_CATCH_UP_POLICIES.find((one) => one === fields.catchUp);
   if (owner && timing && catchUp) return { ...fields, owner, timing, catchUp };
   throw new ApiError('INVALID_REQUEST', 'a schedule lacks its owner, timing or catchUp');
 }

@@ -7,15 +7,15 @@ import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Crc32c, Ports, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
-import type { StateBudgets } from '@relevo/base/state-budgets';
-import type { StateImport } from '@relevo/coordination/carried/entries';
-import type { CallId, CallRefusal, Shard } from '@relevo/coordination/shard';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
+import type { MirroredStateImport } from '@relevo/coordination/carried/entries';
+import type { CallId, CallRefusal, CoordinatorStateShard } from '@relevo/coordination/shard';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { HostedPartition, PartitionIo } from '@relevo/replicas/partition-io';
-import { AppendScheduler } from './append-scheduler.ts';
+import { CoordinatorAppendScheduler } from './append-scheduler.ts';
 import { CoordinatorMetrics } from './coordinator-metrics.ts';
-import { LoadTimeSlicer } from './load-time-slicer.ts';
-import { RunningShard, coordinatorLoadingError } from './running-shard.ts';
+import { CoordinatorLoadTimeSlicer } from './load-time-slicer.ts';
+import { RunningCoordinatorShard, coordinatorLoadingError } from './running-shard.ts';
 import type { ShardReplyCallback, RunningShardDeps } from './running-shard.ts';
 import { SESSION_CLOCK_TICK_MS, SessionClock } from './session-clock.ts';
 
@@ -35,18 +35,21 @@ export interface ShardHostDeps extends Pick<
   'clock' | 'timers' | 'random' | 'logger' | 'metrics'
 > {
   readonly expiry: ExpiryClock;
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly partitions: PartitionIo;
 }
 
-export interface ShardHostOptions<Request, Response, Notice> {
+export interface CoordinatorShardHostOptions<Request, Response, Notice> {
   readonly topic: string;
   /**
    * Creates the empty state machine for a partition. The leader epoch is the coordinator's epoch.
    */
-  readonly newShard: (partition: number, leaderEpoch: number) => Shard<Request, Response, Notice>;
+  readonly newShard: (
+    partition: number,
+    leaderEpoch: number,
+  ) => CoordinatorStateShard<Request, Response, Notice>;
   /** How long a coordinator may delay an append to share an fsync with the other coordinators. Default: 0. */
   readonly appendRoundMs?: number;
   readonly notify?: (notice: Notice, partition: number) => void;
@@ -58,7 +61,7 @@ export interface ShardHostOptions<Request, Response, Notice> {
 
 interface Slot<Request, Response, Notice> {
   readonly partition: HostedPartition;
-  running: RunningShard<Request, Response, Notice> | undefined;
+  running: RunningCoordinatorShard<Request, Response, Notice> | undefined;
   /**
    * The number of consecutive failures of this partition's coordinator, for the backoff. It starts
    * over if the coordinator has run for `HEALTHY_MS`.
@@ -67,9 +70,9 @@ interface Slot<Request, Response, Notice> {
   retry: TimerHandle | undefined;
 }
 
-export class ShardHost<Request, Response, Notice> {
+export class CoordinatorShardHost<Request, Response, Notice> {
   readonly #deps: ShardHostDeps;
-  readonly #options: ShardHostOptions<Request, Response, Notice>;
+  readonly #options: CoordinatorShardHostOptions<Request, Response, Notice>;
   readonly #shardDeps: RunningShardDeps;
   readonly #metrics: CoordinatorMetrics;
   readonly #sessions: SessionClock;
@@ -80,7 +83,10 @@ export class ShardHost<Request, Response, Notice> {
   #calls = 0;
   #callBytes = 0;
 
-  constructor(deps: ShardHostDeps, options: ShardHostOptions<Request, Response, Notice>) {
+  constructor(
+    deps: ShardHostDeps,
+    options: CoordinatorShardHostOptions<Request, Response, Notice>,
+  ) {
     this.#deps = deps;
     this.#options = options;
     const { topic } = options;
@@ -88,8 +94,8 @@ export class ShardHost<Request, Response, Notice> {
     this.#sessions = new SessionClock(deps.clock, () => deps.partitions.hasLease());
     this.#shardDeps = {
       ...deps,
-      slices: new LoadTimeSlicer(deps),
-      rounds: new AppendScheduler(deps, options.appendRoundMs ?? 0),
+      slices: new CoordinatorLoadTimeSlicer(deps),
+      rounds: new CoordinatorAppendScheduler(deps, options.appendRoundMs ?? 0),
       metrics: this.#metrics,
       sessions: this.#sessions,
     };
@@ -147,12 +153,12 @@ export class ShardHost<Request, Response, Notice> {
   }
 
   /** Imports state copied from another cluster into a coordinator. `check` may throw before each write to abort. */
-  async adopt(partition: number, adoption: StateImport, check: () => void): Promise<void> {
+  async adopt(partition: number, adoption: MirroredStateImport, check: () => void): Promise<void> {
     await this.#running(partition).adopt(adoption, check);
     this.#options.adopted?.();
   }
 
-  #running(partition: number): RunningShard<Request, Response, Notice> {
+  #running(partition: number): RunningCoordinatorShard<Request, Response, Notice> {
     const running = this.#serving(partition, 0);
     if ('code' in running) throw new ApiError(running.code, running.message);
     return running;
@@ -180,7 +186,7 @@ export class ShardHost<Request, Response, Notice> {
   #serving(
     partition: number,
     bytes: number,
-  ): RunningShard<Request, Response, Notice> | CallRefusal {
+  ): RunningCoordinatorShard<Request, Response, Notice> | CallRefusal {
     const name = `${this.#options.topic}-${partition}`;
     const slot = this.#slots.get(partition);
     if (slot === undefined) {
@@ -209,7 +215,7 @@ export class ShardHost<Request, Response, Notice> {
     // Do not load the coordinator if this broker has already lost the partition's leadership.
     if (led === undefined) return;
     const shard = this.#options.newShard(number, led.leaderEpoch);
-    const running = new RunningShard(shard, led, this.#shardDeps, {
+    const running = new RunningCoordinatorShard(shard, led, this.#shardDeps, {
       notify: (notice) => this.#options.notify?.(notice, number),
       failed: () => {
         slot.running = undefined;

@@ -3,14 +3,14 @@ import { ERRORS, ApiError } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import type { Shard } from '@relevo/coordination/shard';
+import type { CoordinatorStateShard } from '@relevo/coordination/shard';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { RecordCursor, openRecordCursor } from '@relevo/record/records';
 import { batchesOf, endOffsetOf } from '@relevo/record/validate';
 import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
-import type { LoadTimeSlicer } from './load-time-slicer.ts';
+import type { CoordinatorLoadTimeSlicer } from './load-time-slicer.ts';
 
 const READ_BYTES = 1024 * 1024;
 /** Limit for the size of one batch after decompression. */
@@ -22,10 +22,10 @@ export interface ShardLogDeps {
   readonly timers: Timers;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly partitions: PartitionIo;
-  readonly slices: LoadTimeSlicer;
+  readonly slices: CoordinatorLoadTimeSlicer;
 }
 
-export interface ShardLogPart {
+export interface CoordinatorLogPart {
   readonly at: PartitionAddress;
   readonly leaderEpoch: LeaderEpoch;
   readonly from: Offset;
@@ -36,10 +36,10 @@ export interface ShardLogPart {
  * Replays all records and transaction markers of a coordinator's log into its state (`shard`), and
  * returns the number of records. Ends early when `isWanted` returns false. Rejects on a read error.
  */
-export async function replayLog(
+export async function replayCoordinatorLog(
   deps: ShardLogDeps,
-  part: ShardLogPart,
-  shard: Pick<Shard<never, unknown, unknown>, 'replay' | 'replayMarker'>,
+  part: CoordinatorLogPart,
+  shard: Pick<CoordinatorStateShard<never, unknown, unknown>, 'replay' | 'replayMarker'>,
   isWanted: () => boolean,
 ): Promise<number> {
   let position = part.from;
@@ -90,7 +90,7 @@ export async function replayLog(
  */
 async function read(
   { partitions, timers }: ShardLogDeps,
-  { at, leaderEpoch }: ShardLogPart,
+  { at, leaderEpoch }: CoordinatorLogPart,
   offset: Offset,
   isWanted: () => boolean,
 ): Promise<Uint8Array | ApiError> {

@@ -1,6 +1,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { METADATA_VERSION, SHARE_GROUPS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  SHARE_GROUPS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import { checkShareGroupsLevel } from '@relevo/controller/settings/group-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
@@ -18,7 +22,7 @@ export function checkShareGroupsSupported(
   { image, freshness }: ShareGroupSupportDeps,
   retryCode: ErrorCode = 'COORDINATOR_NOT_AVAILABLE',
 ): void {
-  if (levelOf(image().features, METADATA_VERSION) >= SHARE_GROUPS_LEVEL) return;
+  if (finalizedFeatureLevel(image().features, METADATA_VERSION) >= SHARE_GROUPS_LEVEL) return;
   if (freshness.isCurrent) return checkShareGroupsLevel(image());
   const message =
     'this broker is starting or fenced, and does not know whether the cluster has share groups: retry shortly';

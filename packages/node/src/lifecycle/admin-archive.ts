@@ -1,7 +1,11 @@
 /** Forwards backup and restore requests to the active controller. All are safe to retry, and some take minutes. */
 import { ApiError } from '@relevo/base/errors';
 import type { Method, Ports } from '@relevo/base/ports';
-import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  ARCHIVE_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { describeArchiveResponse, topicPointsResponse } from '@relevo/rpc/gen/client/backups';
 import type * as wire from '@relevo/rpc/gen/client/backups';
@@ -97,7 +101,7 @@ export class ArchiveAdminClient {
 
   async #hasLevel(): Promise<boolean> {
     const { image, freshness } = this.#deps;
-    const level = (): number => levelOf(image().features, METADATA_VERSION);
+    const level = (): number => finalizedFeatureLevel(image().features, METADATA_VERSION);
     if (level() < ARCHIVE_LEVEL) await freshness.untilCurrent();
     return level() >= ARCHIVE_LEVEL;
   }

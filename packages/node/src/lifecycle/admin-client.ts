@@ -26,18 +26,21 @@ import type {
   CreatePartitionsAnswer,
   CreateTopic,
   CreateTopicAnswer,
-  DeletionRef,
+  TopicDeletionRef,
   ElectPreferredAnswer,
   MoveOutcome,
 } from '@relevo/controller/commands';
 import {
-  CHANGE_BATCHES_LEVEL,
-  CLAIMS_LEVEL,
+  ADMIN_BATCHES_FEATURE_LEVEL,
+  ADMIN_CLAIMS_FEATURE_LEVEL,
   METADATA_VERSION,
-  levelOf,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
+import type {
+  MirrorCheckpointProposal,
+  MirrorChange,
+} from '@relevo/controller/mirrors/mirror-changes';
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import {
   alterTopicConfigRequest,
@@ -64,12 +67,12 @@ import type {
 } from '@relevo/rpc/gen/client/moves';
 import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
-import { encodeRecords } from '../metadata/record-codec.ts';
+import { encodeMetadataRecords } from '../metadata/record-codec.ts';
 import { AdminChangeBatcher } from './change-batcher.ts';
 import type { RequestArrival, AdminChangeOrder } from './change-order.ts';
 import { securityLockKeys, settingLockKeys } from './change-lock-keys.ts';
 import type { AclFilterPrincipals } from './change-lock-keys.ts';
-import type { AttemptOptions, ControllerClient } from './controller-client.ts';
+import type { ControllerAttemptOptions, ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
 
 /** How long a call waits for an active controller. */
@@ -195,7 +198,7 @@ export class ControllerAdminClient {
     return uuid((await this.#call(methods.deleteTopic, request, claim)).topicId);
   }
 
-  async restoreTopic(deletion: DeletionRef, name: string): Promise<void> {
+  async restoreTopic(deletion: TopicDeletionRef, name: string): Promise<void> {
     const claim = {
       about: [
         ['topics', name],
@@ -205,7 +208,7 @@ export class ControllerAdminClient {
     await this.#call(methods.restoreTopic, { ...deletion, name }, claim);
   }
 
-  async purgeTopic(deletion: DeletionRef): Promise<void> {
+  async purgeTopic(deletion: TopicDeletionRef): Promise<void> {
     await this.#call(
       methods.purgeTopic,
       { ...deletion, name: '' },
@@ -247,7 +250,7 @@ export class ControllerAdminClient {
     change: AlterSecurity['records'],
     searched: AclFilterPrincipals = [],
   ): Promise<void> {
-    const records = encodeRecords(change);
+    const records = encodeMetadataRecords(change);
     if (records.length > SECURITY_CHANGE_BYTES_MAX) {
       throw new ApiError(
         'INVALID_REQUEST',
@@ -297,7 +300,7 @@ export class ControllerAdminClient {
    * metadata log. To see which checkpoints were accepted, read the metadata once it has reached
    * that index.
    */
-  async commitCheckpoints(proposals: readonly CheckpointProposal[]): Promise<number> {
+  async commitCheckpoints(proposals: readonly MirrorCheckpointProposal[]): Promise<number> {
     return (await this.#send(methods.commitCheckpoints, { proposals }, NO_CLAIM)).index;
   }
 
@@ -400,7 +403,7 @@ export class ControllerAdminClient {
     method: Method<Request, Response, 'unary'>,
     request: Request,
     { about, intent, isSmall = false }: Claim,
-    limits: AttemptOptions = LIMITS,
+    limits: ControllerAttemptOptions = LIMITS,
   ): Promise<Response> {
     const { order, crc32c } = this.#deps;
     const arrival = this.#arrival;
@@ -414,7 +417,8 @@ export class ControllerAdminClient {
     const isBatched =
       isSmall &&
       bytes.length <= BATCHED_BYTES_MAX &&
-      levelOf(this.#deps.image().features, METADATA_VERSION) >= CHANGE_BATCHES_LEVEL;
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+        ADMIN_BATCHES_FEATURE_LEVEL;
     // The controller numbers all admin changes. It refuses this request if one of its resources was
     // last changed with a number above `after`. If that other change came before this request
     // arrived, it is harmless, so retry with a higher `after`. Starting at 0 can cost an extra
@@ -435,19 +439,25 @@ export class ControllerAdminClient {
   }
 
   async #hasClaims(path: string): Promise<boolean> {
-    if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+    if (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
+      ADMIN_CLAIMS_FEATURE_LEVEL
+    )
+      return true;
     // The feature level looks too low, but this broker's metadata may be stale, as after a start.
     // So ask the controller for the current level.
     const options = { ...LIMITS, path };
     const { features } = await this.#client.call(methods.describeCluster, {}, options);
-    return features.some(({ name, level }) => name === METADATA_VERSION && level >= CLAIMS_LEVEL);
+    return features.some(
+      ({ name, level }) => name === METADATA_VERSION && level >= ADMIN_CLAIMS_FEATURE_LEVEL,
+    );
   }
 
   async #call<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
     claim: Claim,
-    limits: AttemptOptions = LIMITS,
+    limits: ControllerAttemptOptions = LIMITS,
   ): Promise<Response> {
     let wasTried = false;
     const onTry = (attempt: number): void => void (wasTried ||= attempt > 0);

@@ -46,7 +46,7 @@ import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { featuresToWire } from '../metadata/supported-features.ts';
-import { PROBE_TIMEOUT_DIVISOR } from '../controller/broker-heartbeat-streams.ts';
+import { BROKER_PROBE_TIMEOUT_DIVISOR } from '../controller/broker-heartbeat-streams.ts';
 import { unreachableLogLevel } from '@relevo/base/unreachable-log-level';
 import { TryAnotherController } from './controller-client.ts';
 import type { ControllerClient } from './controller-client.ts';
@@ -63,7 +63,7 @@ const FIRST_WAITING_LINE_MS = 2000;
  */
 const PREDECESSOR_SESSIONS = 3;
 /** The controller never fences a broker within this fraction of the session timeout after a confirmed heartbeat. */
-export const NO_FENCING_FRACTION: number = 1 / PROBE_TIMEOUT_DIVISOR;
+export const FENCING_GRACE_FRACTION: number = 1 / BROKER_PROBE_TIMEOUT_DIVISOR;
 /**
  * An overloaded broker extends its lease, the time for which it may serve clients without a
  * heartbeat reply. The lease never exceeds this many session timeouts.
@@ -229,7 +229,9 @@ export class BrokerLifecycle {
     // A broker that has reported a bad disk or asked to shut down may be removed from the ISRs at
     // any moment, however recent its last heartbeat is.
     if (informed.atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
-    return this.metadataAgeMs < this.#options.sessionTimeoutMs * NO_FENCING_FRACTION * CLOCK_MARGIN;
+    return (
+      this.metadataAgeMs < this.#options.sessionTimeoutMs * FENCING_GRACE_FRACTION * CLOCK_MARGIN
+    );
   }
 
   /** This broker has applied every metadata change that is older than this. Infinity: it cannot tell. */
@@ -269,7 +271,7 @@ export class BrokerLifecycle {
       this.#certainWaiters.push(resolve);
       if (this.#certainWaiters.length > 1) return;
       this.#heartbeatNow();
-      const waitLimitMs = this.#options.sessionTimeoutMs / PROBE_TIMEOUT_DIVISOR;
+      const waitLimitMs = this.#options.sessionTimeoutMs / BROKER_PROBE_TIMEOUT_DIVISOR;
       this.#certainLimit = this.#deps.timers.after(waitLimitMs, () => this.#notifyCertainWaiters());
     });
   }

@@ -4,18 +4,18 @@
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
-import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
+import { TOPIC_CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
   OrderedChange,
   OrderedChangeOutcome,
   OrderedChangeResponse,
 } from '@relevo/rpc/gen/cluster/controller-admin';
-import type { AttemptOptions, ControllerClient } from './controller-client.ts';
+import type { ControllerAttemptOptions, ControllerClient } from './controller-client.ts';
 
 interface Member {
   readonly change: OrderedChange;
-  readonly options: AttemptOptions;
+  readonly options: ControllerAttemptOptions;
 }
 
 interface Batch {
@@ -35,7 +35,7 @@ export class AdminChangeBatcher {
   /** Sends an admin change to the controller, batched with others that pass the same `request` object. */
   async send(request: object, member: Member): Promise<OrderedChangeResponse> {
     let batch = this.#open.get(request);
-    if (batch === undefined || batch.members.length === CHANGES_PER_BATCH_MAX) {
+    if (batch === undefined || batch.members.length === TOPIC_CHANGES_PER_BATCH_MAX) {
       const members: Member[] = [];
       // Send the batch in a microtask. All changes of one client request reach this method before
       // that microtask runs, because they start together and pass the same number of `await`s.

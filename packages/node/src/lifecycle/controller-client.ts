@@ -46,7 +46,7 @@ export interface ControllerAnswer<Response> {
   readonly triedBefore: boolean;
 }
 
-export interface AttemptOptions {
+export interface ControllerAttemptOptions {
   readonly deadlineMs: number;
   /** Timeout of one attempt. Default: a third of the broker's session timeout. */
   readonly tryMs?: number;
@@ -147,7 +147,7 @@ export class ControllerClient {
   async attempt<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    options: AttemptOptions,
+    options: ControllerAttemptOptions,
   ): Promise<ControllerAnswer<Response>> {
     const { clock, timers, random } = this.#deps;
     // Add the configured network latency (`cluster.round.trip.ms`) only to a timeout that the

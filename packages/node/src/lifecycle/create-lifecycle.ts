@@ -10,7 +10,7 @@ import type { NodeConfig } from '../config/node-config.ts';
 import { BrokerLifecycle } from './broker-lifecycle.ts';
 import type { BrokerLifecycleDeps } from './broker-lifecycle.ts';
 
-export function createLifecycle(
+export function createBrokerLifecycle(
   config: NodeConfig,
   deps: BrokerLifecycleDeps & {
     readonly directory: LogDirectory;

@@ -14,7 +14,7 @@ import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { writeOffLoop } from '@relevo/log/files/checkpoint-file';
+import { writeFileOffEventLoop } from '@relevo/log/files/checkpoint-file';
 
 /** How long a successful fsync counts as proof that the disk is healthy. */
 const FRESH_MS = 500;
@@ -88,7 +88,7 @@ export class DiskHealthCheck {
 
   #write(): Promise<void> {
     this.#file ??= this.#deps.disk.open(this.#path, 'create');
-    return writeOffLoop(this.#file, Uint8Array.of(this.#count++ & 255), 0);
+    return writeFileOffEventLoop(this.#file, Uint8Array.of(this.#count++ & 255), 0);
   }
 
   close(): void {

@@ -17,7 +17,7 @@ import { hasHostName, kubernetesDomainOf } from '@relevo/base/host-port';
 import { brokerId, type BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import { isNeededForWrites } from '@relevo/controller/balancer/can-stop';
+import { isBrokerNeededForWrites } from '@relevo/controller/balancer/can-stop';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import {
@@ -114,7 +114,7 @@ export class IpChangeHandler {
       while (this.#isPending && !this.#isOver()) {
         if (this.#register && image() !== checked && image().index >= this.#currentIndex) {
           checked = image();
-          if (isNeededForWrites(checked, this.#id, topicDefaults)) this.#registerNow();
+          if (isBrokerNeededForWrites(checked, this.#id, topicDefaults)) this.#registerNow();
         }
         await sleep(timers, POLL_MS);
       }

@@ -9,9 +9,9 @@ import type { Gauge, Logger, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { MetadataRecord } from '@relevo/controller/records';
-import { ImageDelta, difference } from '@relevo/controller/replay';
+import { ClusterImageDelta, metadataDeltaBetween } from '@relevo/controller/replay';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { decodeRecords, decodeSnapshot } from './record-codec.ts';
+import { decodeMetadataRecords, decodeMetadataSnapshot } from './record-codec.ts';
 
 /** A committed entry of the metadata log. */
 export interface CommittedEntry {
@@ -85,7 +85,7 @@ export class MetadataPublisher {
       if (index <= applied) continue;
       assert(index === applied + 1, 'the metadata log has no gaps', { applied, next: index });
       applied = index;
-      fresh.push({ index, term, records: decodeRecords(data) });
+      fresh.push({ index, term, records: decodeMetadataRecords(data) });
     }
     if (fresh.length === 0) return;
     const next = foldAll(this.#image, fresh) ?? this.#applyOneByOne(fresh);
@@ -110,19 +110,19 @@ export class MetadataPublisher {
       }
       image = next?.image ?? { ...image, index: entry.index, term: entry.term };
     }
-    return { image, delta: difference(this.#image, image) };
+    return { image, delta: metadataDeltaBetween(this.#image, image) };
   }
 
   /** Replaces the image. A snapshot that is older than the image is skipped. */
   restoreSnapshot(bytes: Uint8Array, index: LogIndex): void {
-    const image = decodeSnapshot(bytes);
+    const image = decodeMetadataSnapshot(bytes);
     assert(image.index === index, 'a snapshot matches its index', { index, holds: image.index });
     this.restoreImage(image);
   }
 
   restoreImage(image: ClusterImage): void {
     if (image.index <= this.#image.index) return;
-    this.#publish(difference(this.#image, image), image);
+    this.#publish(metadataDeltaBetween(this.#image, image), image);
   }
 
   setController(controller: ControllerInfo | undefined): void {
@@ -146,8 +146,8 @@ export function imageFromSnapshotAndLog(
 ): ClusterImage {
   return entries.reduce(
     (image, entry) =>
-      foldAll(image, [{ ...entry, records: decodeRecords(entry.data) }])?.image ?? image,
-    snapshot === undefined ? EMPTY_IMAGE : decodeSnapshot(snapshot),
+      foldAll(image, [{ ...entry, records: decodeMetadataRecords(entry.data) }])?.image ?? image,
+    snapshot === undefined ? EMPTY_IMAGE : decodeMetadataSnapshot(snapshot),
   );
 }
 
@@ -164,7 +164,7 @@ function foldAll(
   base: ClusterImage,
   entries: readonly FreshEntry[],
 ): { image: ClusterImage; delta: MetadataDelta } | undefined {
-  const delta = new ImageDelta(base);
+  const delta = new ClusterImageDelta(base);
   try {
     for (const { records } of entries) for (const record of records) delta.apply(record);
   } catch (error) {

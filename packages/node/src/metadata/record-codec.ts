@@ -12,9 +12,9 @@ import type { BrokerId, LogIndex } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { PlainFields } from '@relevo/controller/parts/part';
-import { definitionOf, validateRecord } from '@relevo/controller/records';
-import type { MetadataRecord, RecordKind, RecordOf } from '@relevo/controller/records';
+import type { UnbrandedFields } from '@relevo/controller/parts/part';
+import { metadataRecordDefinitionOf, validateMetadataRecord } from '@relevo/controller/records';
+import type { MetadataRecord, MetadataRecordKind, RecordOf } from '@relevo/controller/records';
 import { imageFromRecords, imageToRecords } from '@relevo/controller/metadata/snapshot';
 import {
   MetadataBatchCodec,
@@ -26,11 +26,11 @@ import {
 } from '@relevo/rpc/gen/cluster/metadata-records';
 import { StartError } from '../start-error.ts';
 
-export const encodeRecords = (records: readonly MetadataRecord[]): Uint8Array =>
+export const encodeMetadataRecords = (records: readonly MetadataRecord[]): Uint8Array =>
   MetadataBatchCodec.encode({ records: records.map(validToWire) });
 
 /** Decodes the records of a log entry. Internal entries of Raft have no data, and so no records. */
-export const decodeRecords = (data: Uint8Array): readonly MetadataRecord[] =>
+export const decodeMetadataRecords = (data: Uint8Array): readonly MetadataRecord[] =>
   data.length === 0 ? [] : MetadataBatchCodec.decode(data).records.map(validFromWire);
 
 /**
@@ -46,7 +46,7 @@ export const imageToSnapshot = (image: ClusterImage): MetadataSnapshot => ({
 
 export const imageFromSnapshot = (snapshot: MetadataSnapshot): ClusterImage => {
   const deleted = valid(
-    definitionOf('deletedTopics').parse({ topicIds: snapshot.deletedTopicIds }),
+    metadataRecordDefinitionOf('deletedTopics').parse({ topicIds: snapshot.deletedTopicIds }),
   );
   return imageFromRecords([...snapshot.records.map(validFromWire), deleted], {
     index: logIndex(snapshot.index),
@@ -59,13 +59,13 @@ type LogRecord = Exclude<MetadataRecord, RecordOf<'deletedTopics'>>;
 const isOfLog = (record: MetadataRecord): record is LogRecord => record.kind !== 'deletedTopics';
 
 /** Encodes an image as a snapshot. Equal images produce equal bytes. */
-export const encodeSnapshot = (image: ClusterImage): Uint8Array =>
+export const encodeMetadataSnapshot = (image: ClusterImage): Uint8Array =>
   MetadataSnapshotCodec.encode(imageToSnapshot(image));
 
 const RECORDS_PER_TURN = 5000;
 
-/** Like `encodeSnapshot`, but yields to the event loop during a large image, so that heartbeats are not delayed. */
-export function encodeSnapshotYielding(
+/** Like `encodeMetadataSnapshot`, but yields to the event loop during a large image, so that heartbeats are not delayed. */
+export function encodeMetadataSnapshotYielding(
   image: ClusterImage,
   timers: Timers,
 ): Uint8Array | Promise<Uint8Array> {
@@ -90,10 +90,10 @@ async function inTurns(
   return concatBytes([...pieces, encode({ deletedTopicIds })]);
 }
 
-/** Caches the images that `validateSnapshot` has decoded, so that installing a snapshot need not decode again. */
+/** Caches the images that `validateMetadataSnapshot` has decoded, so that installing a snapshot need not decode again. */
 const validated = new WeakMap<Uint8Array, ClusterImage>();
 
-export function decodeSnapshot(bytes: Uint8Array): ClusterImage {
+export function decodeMetadataSnapshot(bytes: Uint8Array): ClusterImage {
   const known = validated.get(bytes);
   validated.delete(bytes);
   return known ?? imageFromSnapshot(MetadataSnapshotCodec.decode(bytes));
@@ -101,7 +101,7 @@ export function decodeSnapshot(bytes: Uint8Array): ClusterImage {
 
 /** Converts a record to its protobuf message. Asserts that a restarting node could read it back. */
 function validToWire(record: MetadataRecord): WireRecord {
-  const problem = validateRecord(record);
+  const problem = validateMetadataRecord(record);
   assert(problem === undefined, 'only valid records are proposed', { kind: record.kind, problem });
   assert(isOfLog(record), 'records for snapshots are not proposed', { kind: record.kind });
   return metadataRecordToWire(record);
@@ -111,19 +111,19 @@ function validToWire(record: MetadataRecord): WireRecord {
 const validFromWire = (wire: WireRecord): MetadataRecord => valid(metadataRecordFromWire(wire));
 
 function valid(record: MetadataRecord): MetadataRecord {
-  const problem = validateRecord(record);
+  const problem = validateMetadataRecord(record);
   if (problem !== undefined) throw new RangeError(`invalid ${record.kind} record: ${problem}`);
   return record;
 }
 
-/** What is wrong with the data of a log entry; undefined if `decodeRecords` accepts it. */
-export const validateEntryData = (data: Uint8Array): string | undefined =>
-  problemOf(() => decodeRecords(data));
+/** What is wrong with the data of a log entry; undefined if `decodeMetadataRecords` accepts it. */
+export const validateMetadataEntryData = (data: Uint8Array): string | undefined =>
+  problemOf(() => decodeMetadataRecords(data));
 
 /** Checks that `bytes` is a valid metadata snapshot taken at log index `index`. Returns the problem, if any. */
-export const validateSnapshot = (bytes: Uint8Array, index: LogIndex): string | undefined =>
+export const validateMetadataSnapshot = (bytes: Uint8Array, index: LogIndex): string | undefined =>
   problemOf(() => {
-    const image = decodeSnapshot(bytes);
+    const image = decodeMetadataSnapshot(bytes);
     if (image.index !== index) throw new RangeError(`its index is ${image.index}, not ${index}`);
     validated.set(bytes, image);
   });
@@ -205,14 +205,14 @@ export function metadataRecordFromWire({ record }: WireRecord): LogRecord {
   switch (record?.case) {
     case 'partitionsCreation': {
       const { replicationFactor, replicas, ...rest } = record.value;
-      return definitionOf(record.case).parse({
+      return metadataRecordDefinitionOf(record.case).parse({
         ...rest,
         replicas: piecesOf(replicas, replicationFactor),
       });
     }
     case 'partitionChange': {
       const { topicId, partition, leader, isr, elr, offline, unclean, epochStep } = record.value;
-      return definitionOf(record.case).parse({
+      return metadataRecordDefinitionOf(record.case).parse({
         topicId,
         partition,
         leader,
@@ -237,16 +237,17 @@ export function metadataRecordFromWire({ record }: WireRecord): LogRecord {
 /**
  * A metadata record as a protobuf oneof: `case` is the record's kind, and `value` has its fields.
  */
-type MessageOf<Kind extends RecordKind> = {
-  [One in Kind]: { readonly case: One; readonly value: PlainFields<RecordOf<One>> };
+type MessageOf<Kind extends MetadataRecordKind> = {
+  [One in Kind]: { readonly case: One; readonly value: UnbrandedFields<RecordOf<One>> };
 }[Kind];
 
 /**
  * Wraps a record as its protobuf message. The cast is needed because the compiler cannot see that
  * `case` and `value` come from the same member of the union.
  */
-const asMessage = <Kind extends RecordKind>(record: { readonly kind: Kind }): MessageOf<Kind> =>
-  ({ case: record.kind, value: record as unknown }) as MessageOf<Kind>;
+const asMessage = <Kind extends MetadataRecordKind>(record: {
+  readonly kind: Kind;
+}): MessageOf<Kind> => ({ case: record.kind, value: record as unknown }) as MessageOf<Kind>;
 
-const asRecord = <Kind extends RecordKind>(message: MessageOf<Kind>): RecordOf<Kind> =>
-  definitionOf<Kind>(message.case).parse(message.value);
+const asRecord = <Kind extends MetadataRecordKind>(message: MessageOf<Kind>): RecordOf<Kind> =>
+  metadataRecordDefinitionOf<Kind>(message.case).parse(message.value);

@@ -9,13 +9,13 @@ import { isWallClockSettled } from '@relevo/base/ports';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { NoteClusterRunning } from '@relevo/controller/commands';
 import {
-  nextRun,
+  nextClusterRunState,
   expiryPauseOf,
-  supportsRunRecords,
+  supportsClusterRunRecords,
 } from '@relevo/controller/cluster/expiry-pause';
-import type { RunTime } from '@relevo/controller/cluster/expiry-pause';
+import type { ClusterRunTimestamp } from '@relevo/controller/cluster/expiry-pause';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { LastRun } from '@relevo/controller/parts/expiry';
+import type { ClusterLastRunRecord } from '@relevo/controller/parts/expiry';
 import type { NodeComponent } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 
@@ -39,7 +39,7 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
   readonly name = 'expiry clock';
   readonly #deps: RetentionClockDeps;
   readonly #pauses: boolean;
-  #unrecorded: LastRun | undefined;
+  #unrecorded: ClusterLastRunRecord | undefined;
   #timer: TimerHandle | undefined;
   #isRecording = false;
   /** The pause that the log has last named, and when by the monotonic clock. */
@@ -77,11 +77,11 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
 
   readonly stop = (): void => this.#timer?.cancel();
 
-  get #last(): LastRun | undefined {
+  get #last(): ClusterLastRunRecord | undefined {
     return this.#deps.image().lastRun ?? this.#unrecorded;
   }
 
-  #time(): RunTime {
+  #time(): ClusterRunTimestamp {
     const { clock, settings } = this.#deps;
     const pauseMs = this.#pauses ? settings.current['backup.restore.pause.ms'] : 0;
     return { wallMs: Math.floor(clock.wallMs()), pauseMs };
@@ -91,9 +91,10 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
     const { clock, logger, timers } = this.#deps;
     if (!isWallClockSettled(clock)) return;
     const [image, time, controller] = [this.#deps.image(), this.#time(), this.#deps.controller()];
-    if (image.lastRun === undefined) this.#unrecorded = nextRun(this.#unrecorded, time);
-    if (controller?.isActive() !== true || !supportsRunRecords(image) || this.#isRecording) return;
-    if (nextRun(image.lastRun, time) === image.lastRun) return;
+    if (image.lastRun === undefined) this.#unrecorded = nextClusterRunState(this.#unrecorded, time);
+    if (controller?.isActive() !== true || !supportsClusterRunRecords(image) || this.#isRecording)
+      return;
+    if (nextClusterRunState(image.lastRun, time) === image.lastRun) return;
     this.#isRecording = true;
     timers.soon(() => {
       controller

@@ -4,9 +4,9 @@ import {
   METADATA_VERSION,
   SUPPORTED_FEATURES,
   UPGRADE_HINT,
-  unsupportedLevel,
+  unsupportedFeatureMessage,
 } from '@relevo/controller/cluster/features';
-import type { LevelRange, SupportedFeatures } from '@relevo/controller/cluster/features';
+import type { FeatureLevelRange, SupportedFeatures } from '@relevo/controller/cluster/features';
 import { FeaturesService } from '@relevo/rpc/gen/cluster/features';
 import type { SupportedFeature } from '@relevo/rpc/gen/cluster/features';
 import type { NodeComponent } from '../component.ts';
@@ -30,7 +30,7 @@ export const featuresToWire = (supported: SupportedFeatures): SupportedFeature[]
   [...supported].map(([name, range]) => ({ name, ...range }));
 
 export const featuresFromWire = (features: readonly SupportedFeature[]): SupportedFeatures =>
-  new Map(features.map(({ name, min, max }): [string, LevelRange] => [name, { min, max }]));
+  new Map(features.map(({ name, min, max }): [string, FeatureLevelRange] => [name, { min, max }]));
 
 /**
  * Tells other nodes which feature levels this node supports, and stops this node if the cluster
@@ -47,7 +47,7 @@ export const featuresComponent = (
     ),
   ],
   imageChanged: (_, { features }) => {
-    const unsupported = unsupportedLevel(features, supported);
+    const unsupported = unsupportedFeatureMessage(features, supported);
     if (unsupported === undefined) return;
     onFatal(new StartError('configuration', `${unsupported}: ${UPGRADE_HINT}`));
   },

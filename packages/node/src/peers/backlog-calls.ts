@@ -19,7 +19,7 @@ export interface BacklogPosition {
   readonly withKey: boolean;
 }
 
-export interface Backlog extends Omit<BacklogPosition, 'withKey'> {
+export interface PartitionBacklog extends Omit<BacklogPosition, 'withKey'> {
   readonly logStartOffset: number;
   readonly highWatermark: number;
   /** The timestamp of the first record at or after the requested offset. */
@@ -51,7 +51,7 @@ export interface BacklogTransaction {
 export type FetchBacklogs = (
   broker: BrokerId,
   positions: readonly BacklogPosition[],
-) => Promise<readonly Backlog[]>;
+) => Promise<readonly PartitionBacklog[]>;
 
 export const fetchBacklogs =
   (connections: BrokerConnections): FetchBacklogs =>
@@ -60,7 +60,7 @@ export const fetchBacklogs =
       .backlogs;
 
 export const backlogRoute = (
-  serve: (positions: readonly BacklogPosition[]) => Promise<readonly Backlog[]>,
+  serve: (positions: readonly BacklogPosition[]) => Promise<readonly PartitionBacklog[]>,
 ): Route =>
   route(BacklogsService.getBacklogs, async ({ positions }) => ({
     backlogs: (await serve(positions)).map((found) => backlog(found)),

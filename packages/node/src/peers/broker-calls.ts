@@ -11,18 +11,22 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Logger, MessageStream, Method, Route, StreamEvents } from '@relevo/base/ports';
-import { METADATA_VERSION, PEERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  PEERS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import { sizeLimits } from '@relevo/controller/cluster/size-limits';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';
 import type { NodeComponent } from '../component.ts';
 import {
-  CallOutbox,
-  decodeErrorPart,
-  encodeErrorPart,
-  decodeValuePart,
-  encodeValuePart,
+  BrokerCallOutbox,
+  decodeBrokerCallError,
+  encodeBrokerCallError,
+  decodeBrokerCallValue,
+  encodeBrokerCallValue,
 } from './call-parts.ts';
 import {
   MalformedMessage,
@@ -30,13 +34,13 @@ import {
   validateCallRequest,
   validateCallResponse,
 } from './calls/schema.ts';
-import type { CallDefinition, StreamDefinition } from './calls/schema.ts';
+import type { BrokerCallDefinition, BrokerStreamDefinition } from './calls/schema.ts';
 import { BrokerConnections, NoAnswerError } from './broker-connections.ts';
 import type { BrokerConnectionsDeps } from './broker-connections.ts';
 import { MultiplexedLink } from './multiplexed-link.ts';
-import type { MultiplexedLinkOptions, LinkSender } from './multiplexed-link.ts';
+import type { MultiplexedLinkOptions, MultiplexedLinkSender } from './multiplexed-link.ts';
 import { openLocalStream } from './local-stream.ts';
-import { mapEvents, mapStream } from './mapped-stream.ts';
+import { mapStreamEvents, mapStream } from './mapped-stream.ts';
 
 const DEADLINE_MS = 10_000;
 
@@ -50,7 +54,7 @@ export type BrokerCall<Request, Response> = (
   deadlineMs?: number,
 ) => Promise<Response>;
 
-export interface CallOptions<Request, Response> {
+export interface BrokerCallOptions<Request, Response> {
   /**
    * Names the stream that carries this call. Calls with the same lane share a stream, and do not
    * wait behind those of other lanes.
@@ -81,7 +85,7 @@ export interface BrokerCallsDeps extends BrokerConnectionsDeps {
   readonly logger: Logger;
 }
 
-interface Handler extends Pick<CallOptions<unknown, unknown>, 'attach'> {
+interface Handler extends Pick<BrokerCallOptions<unknown, unknown>, 'attach'> {
   readonly serve: (request: unknown) => Promise<unknown>;
 }
 
@@ -110,9 +114,9 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
    * broker.
    */
   define<Request, Response>(
-    call: CallDefinition<Request, Response>,
+    call: BrokerCallDefinition<Request, Response>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
-    options: NoInfer<CallOptions<Request, Response>> = {},
+    options: NoInfer<BrokerCallOptions<Request, Response>> = {},
   ): BrokerCall<Request, Response> {
     const { name } = call;
     const { attach } = options;
@@ -125,8 +129,8 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
 
   /** Returns a function that sends `call` to any broker. If that is the local broker, it runs `handler` directly. */
   sender<Request, Response>(
-    call: CallDefinition<Request, Response>,
-    { lane = '', attach, older }: NoInfer<CallOptions<Request, Response>> = {},
+    call: BrokerCallDefinition<Request, Response>,
+    { lane = '', attach, older }: NoInfer<BrokerCallOptions<Request, Response>> = {},
     handler?: NoInfer<(request: Request) => Promise<Response>>,
   ): BrokerCall<Request, Response> {
     const { name } = call;
@@ -139,12 +143,12 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
           return await older(broker, request, deadlineMs);
         const answer = await link.call(
           broker,
-          (id) => encodeValuePart(id, name, request),
+          (id) => encodeBrokerCallValue(id, name, request),
           deadlineMs,
         );
-        const error = decodeErrorPart(answer);
+        const error = decodeBrokerCallError(answer);
         if (error !== undefined) throw error;
-        return validateCallResponse(call, request, decodeValuePart(answer));
+        return validateCallResponse(call, request, decodeBrokerCallValue(answer));
       } catch (error) {
         // A malformed response counts as no answer, not as a refusal: the call may have had its
         // effect.
@@ -161,15 +165,15 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
    * is the fallback that is used while `metadata.version` is below 7.
    */
   defineStream<Head, Request, Response>(
-    { name, ...schemas }: StreamDefinition<Head, Request, Response>,
+    { name, ...schemas }: BrokerStreamDefinition<Head, Request, Response>,
     handler: NoInfer<StreamHandler<Head, Request, Response>>,
     older?: NoInfer<BrokerStream<Head, Request, Response>>,
   ): BrokerStream<Head, Request, Response> {
     assert(!this.#streamHandlers.has(name), `the stream "${name}" is defined once`);
     const read = <Value>(what: keyof typeof schemas, part: CallPart): Value =>
-      validateAgainstSchema(schemas[what], decodeValuePart(part), `"${name}": ${what}`);
+      validateAgainstSchema(schemas[what], decodeBrokerCallValue(part), `"${name}": ${what}`);
     this.#streamHandlers.set(name, (head, stream) =>
-      mapEvents(handler(read('head', head), mapStream(stream, partOf)), (part) =>
+      mapStreamEvents(handler(read('head', head), mapStream(stream, partOf)), (part) =>
         read('request', part),
       ),
     );
@@ -190,7 +194,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
         onDrain: () => events.onDrain?.(),
         onEnd: (error) => events.onEnd(error),
       });
-      stream.send(encodeValuePart(0, name, head));
+      stream.send(encodeBrokerCallValue(0, name, head));
       return mapStream(stream, partOf);
     };
   }
@@ -203,8 +207,10 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
     method: Method<Request, Response, 'bidi'>,
     options: MultiplexedLinkOptions<Request, Response>,
   ): MultiplexedLink<Request, Response> {
-    const open = (broker: BrokerId, events: StreamEvents<Response>): LinkSender<Request> =>
-      this.open(broker, method, events, false);
+    const open = (
+      broker: BrokerId,
+      events: StreamEvents<Response>,
+    ): MultiplexedLinkSender<Request> => this.open(broker, method, events, false);
     return new MultiplexedLink(this.#deps.timers, open, options);
   }
 
@@ -215,7 +221,7 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   defineLinked<Request extends { readonly id: number }, Response extends { readonly id: number }>(
     method: Method<Request, Response, 'bidi'>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
-    attach?: CallOptions<Request, Response>['attach'],
+    attach?: BrokerCallOptions<Request, Response>['attach'],
   ): BrokerCall<Request, Response> {
     const link = this.link(method, { idOf: ({ id }) => id, hasBackPressure: attach !== undefined });
     const serve = (stream: MessageStream<Response>): StreamEvents<Request> => {
@@ -241,11 +247,14 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   }
 
   get #isBelowLevel(): boolean {
-    return levelOf(this.#deps.image().features, METADATA_VERSION) < PEERS_LEVEL;
+    return finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) < PEERS_LEVEL;
   }
 
   #newLane(hasBackPressure: boolean): MultiplexedLink<CallPart, CallPart> {
-    const open = (broker: BrokerId, events: StreamEvents<CallPart>): LinkSender<CallPart> => {
+    const open = (
+      broker: BrokerId,
+      events: StreamEvents<CallPart>,
+    ): MultiplexedLinkSender<CallPart> => {
       const batches: StreamEvents<CallBatch> = {
         onMessage: ({ parts }) => {
           for (const part of parts) events.onMessage(part);
@@ -263,8 +272,8 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
     return new MultiplexedLink(this.#deps.timers, open, { idOf: ({ id }) => id, hasBackPressure });
   }
 
-  #outboxOf(stream: MessageStream<CallBatch>): CallOutbox {
-    return new CallOutbox(stream, this.#deps.timers, () => this.messageBytesMax);
+  #outboxOf(stream: MessageStream<CallBatch>): BrokerCallOutbox {
+    return new BrokerCallOutbox(stream, this.#deps.timers, () => this.messageBytesMax);
   }
 
   #serveCalls(stream: MessageStream<CallBatch>): StreamEvents<CallBatch> {
@@ -283,14 +292,18 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
     };
   }
 
-  async #serve(handler: Handler | undefined, part: CallPart, outbox: CallOutbox): Promise<void> {
+  async #serve(
+    handler: Handler | undefined,
+    part: CallPart,
+    outbox: BrokerCallOutbox,
+  ): Promise<void> {
     const { id, name } = part;
     try {
       if (handler === undefined) throw this.#unknown(name);
-      outbox.add(encodeValuePart(id, '', await handler.serve(decodeValuePart(part))));
+      outbox.add(encodeBrokerCallValue(id, '', await handler.serve(decodeBrokerCallValue(part))));
     } catch (error) {
       outbox.add(
-        encodeErrorPart(id, error instanceof ApiError ? error : this.#failed(name, error)),
+        encodeBrokerCallError(id, error instanceof ApiError ? error : this.#failed(name, error)),
       );
     }
   }
@@ -338,4 +351,4 @@ export class BrokerCalls extends BrokerConnections implements NodeComponent {
   }
 }
 
-const partOf = (value: unknown): CallPart => encodeValuePart(0, '', value);
+const partOf = (value: unknown): CallPart => encodeBrokerCallValue(0, '', value);

@@ -11,13 +11,13 @@ const ATTACHMENT = '$attachment';
 const BATCH_BYTES = 1024 * 1024;
 const PART_OVERHEAD_BYTES = 256;
 
-export function encodeValuePart(id: number, name: string, value: unknown): CallPart {
+export function encodeBrokerCallValue(id: number, name: string, value: unknown): CallPart {
   const attachments: Uint8Array[] = [];
   const json = value === undefined ? '' : JSON.stringify(detach(value, attachments));
   return callPart({ id, name, json, attachments });
 }
 
-export function decodeValuePart({ json, attachments }: CallPart): unknown {
+export function decodeBrokerCallValue({ json, attachments }: CallPart): unknown {
   if (json === '') return undefined;
   if (attachments.length === 0) return parseJson(json);
   return parseJson(json, (_, inner: unknown) =>
@@ -27,10 +27,10 @@ export function decodeValuePart({ json, attachments }: CallPart): unknown {
   );
 }
 
-export const encodeErrorPart = (id: number, { code, message }: ApiError): CallPart =>
+export const encodeBrokerCallError = (id: number, { code, message }: ApiError): CallPart =>
   callPart({ id, error: ERRORS[code].number, message });
 
-export const decodeErrorPart = ({ error, message }: CallPart): ApiError | undefined =>
+export const decodeBrokerCallError = ({ error, message }: CallPart): ApiError | undefined =>
   error === 0 ? undefined : new ApiError(errorCodeOf(error), message);
 
 /**
@@ -47,7 +47,7 @@ function detach(value: unknown, attachments: Uint8Array[]): unknown {
 }
 
 /** Batches the calls or answers of one event-loop turn, and sends them together. */
-export class CallOutbox {
+export class BrokerCallOutbox {
   readonly #stream: MessageStream<CallBatch>;
   readonly #timers: Timers;
   readonly #messageBytesMax: () => number;

@@ -2,7 +2,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
-import type { CopyLinks } from '@relevo/coordination/shares/share-calls';
+import type { FailedJobCopyLinks } from '@relevo/coordination/shares/share-calls';
 import { CopyLinksService } from '@relevo/rpc/gen/cluster/copy-links';
 import type { BrokerConnections } from './broker-connections.ts';
 
@@ -11,9 +11,9 @@ const DEADLINE_MS = 5_000;
 export const sendJobCopyLinks = (
   connections: BrokerConnections,
   coordinator: BrokerId,
-  links: CopyLinks,
+  links: FailedJobCopyLinks,
 ): Promise<unknown> =>
   connections.call(coordinator, CopyLinksService.storeLinks, links, DEADLINE_MS);
 
-export const jobCopyLinksRoute = (store: (links: CopyLinks) => Promise<unknown>): Route =>
+export const jobCopyLinksRoute = (store: (links: FailedJobCopyLinks) => Promise<unknown>): Route =>
   route(CopyLinksService.storeLinks, (links) => store(links).then(() => ({})));

@@ -9,7 +9,7 @@ import type {
   SwapPlansRequest,
   SwapPlansResponse,
 } from '@relevo/rpc/gen/cluster/keyed-sends';
-import type { BrokerCall, BrokerCalls, CallOptions } from './broker-calls.ts';
+import type { BrokerCall, BrokerCalls, BrokerCallOptions } from './broker-calls.ts';
 
 export type {
   AppendRunRequest,
@@ -21,16 +21,16 @@ export type {
   SwapPlansResponse,
 };
 
-export type SwapPlans = BrokerCall<SwapPlansRequest, SwapPlansResponse>;
+export type SwapKeyedSendPlans = BrokerCall<SwapPlansRequest, SwapPlansResponse>;
 export type AppendRun = BrokerCall<AppendRunRequest, AppendRunResponse>;
 
-export const defineSwapPlans = (
+export const defineSwapKeyedSendPlans = (
   brokerCalls: BrokerCalls,
   serve: (request: SwapPlansRequest) => Promise<SwapPlansResponse>,
-): SwapPlans => brokerCalls.defineLinked(KeyedSendsService.swap, serve);
+): SwapKeyedSendPlans => brokerCalls.defineLinked(KeyedSendsService.swap, serve);
 
-export const defineAppendRun = (
+export const defineKeyedSendAppendRun = (
   brokerCalls: BrokerCalls,
   serve: (request: AppendRunRequest) => Promise<AppendRunResponse>,
-  attach: CallOptions<AppendRunRequest, AppendRunResponse>['attach'],
+  attach: BrokerCallOptions<AppendRunRequest, AppendRunResponse>['attach'],
 ): AppendRun => brokerCalls.defineLinked(KeyedSendsService.append, serve, attach);

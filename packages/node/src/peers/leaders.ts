@@ -16,7 +16,10 @@ export interface PartitionLeaderCalls {
    */
   readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly LeaderFetchResult[]>;
   /** Looks up offsets at a leader. Returns one answer per lookup, in order. */
-  readonly offsets: (leader: BrokerId, request: LeaderLookUps) => Promise<readonly OffsetAnswer[]>;
+  readonly offsets: (
+    leader: BrokerId,
+    request: LeaderOffsetLookUps,
+  ) => Promise<readonly OffsetLookUpResult[]>;
 }
 
 interface Address {
@@ -114,7 +117,7 @@ export interface OffsetLookUp extends Address {
   readonly endOfEpoch?: number;
 }
 
-export interface LeaderLookUps {
+export interface LeaderOffsetLookUps {
   readonly lookUps: readonly OffsetLookUp[];
   readonly upTo: 'stable' | 'committed';
 }
@@ -122,4 +125,4 @@ export interface LeaderLookUps {
 /**
  * The result of an offset lookup. The offset is -1 if no record is as recent as the requested time.
  */
-export type OffsetAnswer = { readonly kind: 'found'; readonly offset: number } | Refused;
+export type OffsetLookUpResult = { readonly kind: 'found'; readonly offset: number } | Refused;

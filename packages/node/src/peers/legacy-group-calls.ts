@@ -4,7 +4,7 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { GroupSummary } from '@relevo/coordination/groups/group-calls';
 import { CoordinatorsService as methods } from '@relevo/rpc/gen/cluster/coordinators';
-import { CALL_GROUP, LIST_GROUPS } from './calls/groups.ts';
+import { FORWARDED_GROUP_CALL, LIST_GROUPS } from './calls/groups.ts';
 import type { ForwardedGroupRequest, ForwardedGroupResponse } from './calls/groups.ts';
 import { validateCallRequest, validateCallResponse, parseJson } from './calls/schema.ts';
 import type { BrokerConnections } from './broker-connections.ts';
@@ -20,7 +20,7 @@ export const legacyGroupCall =
   ): Promise<ForwardedGroupResponse> => {
     const call = { kind: asked.kind, request: toJson(asked.request) };
     const { response } = await connections.call(broker, methods.callGroup, call, deadlineMs);
-    return validateCallResponse(CALL_GROUP, asked, fromJson(response));
+    return validateCallResponse(FORWARDED_GROUP_CALL, asked, fromJson(response));
   };
 
 export const legacyGroupList =
@@ -36,7 +36,7 @@ export const legacyGroupRoutes = (
 ): Route[] => [
   route(methods.callGroup, async ({ kind, request }) => ({
     response: toJson(
-      await call(validateCallRequest(CALL_GROUP, { kind, request: fromJson(request) })),
+      await call(validateCallRequest(FORWARDED_GROUP_CALL, { kind, request: fromJson(request) })),
     ),
   })),
   route(methods.listGroups, async () => ({ response: toJson(await list()) })),

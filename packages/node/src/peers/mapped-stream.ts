@@ -13,7 +13,7 @@ export const mapStream = <From, To>(
   resume: () => stream.resume(),
 });
 
-export const mapEvents = <From, To>(
+export const mapStreamEvents = <From, To>(
   events: StreamEvents<To>,
   decode: (message: From) => To,
 ): StreamEvents<From> => ({

@@ -9,23 +9,23 @@ import {
 } from '@relevo/rpc/gen/client/groups';
 import type { MemberRequest, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import type { BrokerStream } from './broker-calls.ts';
-import type { MemberAnswer, MemberCall } from './calls/groups.ts';
+import type { GroupMemberAnswer, GroupMemberCall } from './calls/groups.ts';
 import type { BrokerConnections } from './broker-connections.ts';
-import { mapEvents, mapStream } from './mapped-stream.ts';
+import { mapStreamEvents, mapStream } from './mapped-stream.ts';
 
 /**
  * Opens a group member's stream to its coordinator while `metadata.version` is below 7. The stream
  * uses the coordinator's public gRPC service, and does not carry the caller's identity.
  */
 export const legacyMemberStream =
-  (connections: BrokerConnections): BrokerStream<unknown, MemberCall, MemberAnswer> =>
+  (connections: BrokerConnections): BrokerStream<unknown, GroupMemberCall, GroupMemberAnswer> =>
   (broker, _, events) =>
     mapStream(
-      connections.open(broker, GroupsService.member, mapEvents(events, answerOf)),
+      connections.open(broker, GroupsService.member, mapStreamEvents(events, answerOf)),
       requestOf,
     );
 
-function requestOf({ correlationId, heartbeat, commit }: MemberCall): MemberRequest {
+function requestOf({ correlationId, heartbeat, commit }: GroupMemberCall): MemberRequest {
   if (heartbeat === undefined) {
     const offsets = commit?.offsets.map((offset) => committedOffset(offset)) ?? [];
     return {
@@ -56,7 +56,7 @@ function answerOf({
   message,
   heartbeat,
   commit,
-}: MemberResponse): MemberAnswer {
+}: MemberResponse): GroupMemberAnswer {
   if (error !== 0) return { correlationId, error: { code: errorCodeOf(error), message } };
   return {
     correlationId,

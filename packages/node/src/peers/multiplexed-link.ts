@@ -35,13 +35,16 @@ export interface MultiplexedLinkOptions<Request, Response> {
   readonly onEnd?: (broker: BrokerId, reason: string, unanswered: number) => void;
 }
 
-export type LinkSender<Request> = Pick<MessageStream<Request>, 'queuedBytes' | 'cancel'> & {
+export type MultiplexedLinkSender<Request> = Pick<
+  MessageStream<Request>,
+  'queuedBytes' | 'cancel'
+> & {
   readonly send: (request: Request) => void;
 };
 type Opener<Request, Response> = (
   broker: BrokerId,
   events: StreamEvents<Response>,
-) => LinkSender<Request>;
+) => MultiplexedLinkSender<Request>;
 
 interface Waiting<Response> {
   readonly done: (response: Response | NoAnswerError) => void;
@@ -49,7 +52,7 @@ interface Waiting<Response> {
 }
 
 interface Line<Request, Response> {
-  readonly stream: LinkSender<Request>;
+  readonly stream: MultiplexedLinkSender<Request>;
   readonly waiting: Map<number, Waiting<Response>>;
   received: number;
 }

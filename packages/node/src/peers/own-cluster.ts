@@ -4,12 +4,12 @@
  */
 import { nodeName } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
-import type { ExpectedCluster, Route, Transport } from '@relevo/base/ports';
+import type { ExpectedClusterIdLookup, Route, Transport } from '@relevo/base/ports';
 
 /** Wraps a transport so that each call carries the expected cluster id, and nodes of other clusters refuse it. */
 export const withExpectedClusterId = (
   transport: Transport,
-  expected: ExpectedCluster,
+  expected: ExpectedClusterIdLookup,
 ): Transport => ({
   dial: (address) => transport.dial(address, expected),
   listen: (address, routes, name) => transport.listen(address, routes, name),

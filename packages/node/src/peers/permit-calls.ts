@@ -2,7 +2,10 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
-import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
+import type {
+  RateLimitPermitAnswer,
+  RateLimitPermitPoll,
+} from '@relevo/coordination/shares/permit-bucket';
 import { PermitsService } from '@relevo/rpc/gen/cluster/permits';
 import type { IsPrioritizedRequest, IsPrioritizedResponse } from '@relevo/rpc/gen/cluster/permits';
 import type { BrokerConnections } from './broker-connections.ts';
@@ -13,20 +16,21 @@ const DEADLINE_MS = 10_000;
 export const pollRatePermits = (
   connections: BrokerConnections,
   coordinator: BrokerId,
-  poll: PermitPoll,
-): Promise<PermitAnswer> =>
+  poll: RateLimitPermitPoll,
+): Promise<RateLimitPermitAnswer> =>
   connections.call(coordinator, PermitsService.takePermits, poll, DEADLINE_MS);
 
-export const ratePermitsRoute = (serve: (poll: PermitPoll) => Promise<PermitAnswer>): Route =>
-  route(PermitsService.takePermits, serve);
+export const ratePermitsRoute = (
+  serve: (poll: RateLimitPermitPoll) => Promise<RateLimitPermitAnswer>,
+): Route => route(PermitsService.takePermits, serve);
 
-export const askIsPrioritized = (
+export const askIsWorkerPrioritized = (
   connections: BrokerConnections,
   broker: BrokerId,
   worker: IsPrioritizedRequest,
 ): Promise<IsPrioritizedResponse> =>
   connections.call(broker, PermitsService.isPrioritized, worker, DEADLINE_MS);
 
-export const isPrioritizedRoute = (
+export const isWorkerPrioritizedRoute = (
   find: (worker: IsPrioritizedRequest) => boolean | undefined,
 ): Route => route(PermitsService.isPrioritized, async (worker) => ({ prioritized: find(worker) }));

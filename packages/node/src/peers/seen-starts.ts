@@ -4,7 +4,7 @@
  * stores a unique id for each start of the broker, and clients send the last id that they saw. If
  * the directory lacks that id, it is an older copy.
  */
-import { isRestoredFromOldCopy, incarnationAmong } from '@relevo/base/incarnation';
+import { isRestoredFromOldCopy, incarnationOfDirectory } from '@relevo/base/incarnation';
 import { RpcError } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -27,7 +27,10 @@ export interface RollbackCheckDeps {
   readonly image: () => ClusterImage;
 }
 
-export function refuseIfRolledBack(route: Route, { directory, image }: RollbackCheckDeps): Route {
+export function refuseIfDataDirRolledBack(
+  route: Route,
+  { directory, image }: RollbackCheckDeps,
+): Route {
   // Exempt logins from the check for a rolled-back data directory. Clients learn of a rollback from
   // a metadata request, and must log in before they can send one.
   if (route.method.path === LoginService.authenticate.path) return route;
@@ -35,7 +38,7 @@ export function refuseIfRolledBack(route: Route, { directory, image }: RollbackC
   return {
     ...route,
     admit: (context) => {
-      const seen = incarnationAmong(context.seenStarts ?? '', directoryId);
+      const seen = incarnationOfDirectory(context.seenStarts ?? '', directoryId);
       if (!isRestoredFromOldCopy(incarnations, seen)) return route.admit?.(context) ?? context;
       // This broker's disk was rolled back to before a state that the client has seen. The client
       // must give up only if the whole cluster was rolled back. A successful registration of this

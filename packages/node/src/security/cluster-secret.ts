@@ -14,7 +14,7 @@ const SECRETS_MAX = 2;
 const MODE_OF_OTHERS = 0o037;
 
 /** Why a secret cannot be used. The message never contains the secret. */
-export class SecretError extends Error {
+export class ClusterSecretError extends Error {
   override readonly name = 'SecretError';
 }
 
@@ -56,15 +56,15 @@ export function splitSecretLines(
     .map((line) => line.trim())
     .filter((line) => line !== '' && !line.startsWith('#'));
   const how = 'create one with `relevo secret create FILE`';
-  if (lines.length === 0) throw new SecretError(`${file} contains no secret; ${how}`);
+  if (lines.length === 0) throw new ClusterSecretError(`${file} contains no secret; ${how}`);
   if (lines.length > SECRETS_MAX && !hasHistory) {
-    throw new SecretError(
+    throw new ClusterSecretError(
       `${file} contains ${lines.length} secrets; at most two are allowed, one per line`,
     );
   }
   for (const [at, line] of lines.entries()) {
     if (line.length >= SECRET_LENGTH_MIN && line.length <= SECRET_LENGTH_MAX) continue;
-    throw new SecretError(
+    throw new ClusterSecretError(
       `${file}: secret ${at + 1} has ${line.length} characters; it must have ${SECRET_LENGTH_MIN} to ` +
         `${SECRET_LENGTH_MAX}, chosen at random: ${how}`,
     );
@@ -79,7 +79,7 @@ export function checkSecretFileMode(
   what = "the cluster's secret",
 ): void {
   if ((mode & MODE_OF_OTHERS) === 0) return;
-  throw new SecretError(
+  throw new ClusterSecretError(
     `${file} contains ${what}, but other users can read or change it ` +
       `(mode ${(mode & 0o777).toString(8).padStart(4, '0')}); run chmod 600 ${file}, or mount it with defaultMode: 0440 in Kubernetes`,
   );

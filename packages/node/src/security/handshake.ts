@@ -49,7 +49,7 @@ export function handshakeProof(
 }
 
 /** Whether `proof` was made with any of the secrets. */
-export function isValidProof(
+export function isValidHandshakeProof(
   side: HandshakeSide,
   encounter: HandshakeTranscript,
   proof: Uint8Array,

@@ -28,7 +28,7 @@ import {
   MemberProofCodec,
 } from '@relevo/rpc/gen/cluster/membership';
 import type { MemberChallenge } from '@relevo/rpc/gen/cluster/membership';
-import { NONCE_BYTES, isValidProof, handshakeProof } from './handshake.ts';
+import { NONCE_BYTES, isValidHandshakeProof, handshakeProof } from './handshake.ts';
 import type { HandshakeTranscript } from './handshake.ts';
 import { authenticatedPath, rawMethod } from './peer-auth-routes.ts';
 import type { PeerAuthRoutesOptions } from './peer-auth-routes.ts';
@@ -270,7 +270,7 @@ class PeerAuthStream<Out, In> implements MessageStream<Out> {
     if (
       challenge === undefined ||
       encounter === undefined ||
-      !isValidProof('listener', encounter, challenge.proof, secrets, hmacSha256)
+      !isValidHandshakeProof('listener', encounter, challenge.proof, secrets, hmacSha256)
     ) {
       if (challenge !== undefined) this.#deps.troubles?.recordMismatch(this.#channel.address);
       this.cancel(this.#unproved('its proof is wrong'));

@@ -16,7 +16,7 @@ import type {
   Logger,
   MessageStream,
   Method,
-  MethodKind,
+  RpcMethodKind,
   CallContext,
   Random,
   Route,
@@ -29,7 +29,7 @@ import {
   MemberProofCodec,
 } from '@relevo/rpc/gen/cluster/membership';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import { NONCE_BYTES, isValidProof, handshakeProof } from './handshake.ts';
+import { NONCE_BYTES, isValidHandshakeProof, handshakeProof } from './handshake.ts';
 import type { HandshakeTranscript } from './handshake.ts';
 
 /** Timeout of the handshake: a caller that has not authenticated by then is disconnected. */
@@ -50,7 +50,7 @@ export const authenticatedPath = (path: string): string =>
   path.replace(/^\/relevo\./, '/relevo.member.');
 
 /** Describes an RPC method whose requests and responses are passed as raw bytes. */
-export const rawMethod = <Kind extends MethodKind>(
+export const rawMethod = <Kind extends RpcMethodKind>(
   path: string,
   kind: Kind,
 ): Method<Uint8Array, Uint8Array, Kind> => ({
@@ -298,7 +298,7 @@ export class PeerAuthRoutes {
   #proves(encounter: HandshakeTranscript, bytes: Uint8Array): boolean {
     const { proof } = decoded(MemberProofCodec, bytes);
     const { secrets } = this.#options;
-    return isValidProof('caller', encounter, proof, secrets, this.#deps.hmacSha256);
+    return isValidHandshakeProof('caller', encounter, proof, secrets, this.#deps.hmacSha256);
   }
 
   #request(

@@ -1,7 +1,7 @@
 /** Tells operators which machines' clocks differ from the time that this node uses: in the log, a metric and a list. */
 import type { Ports } from '@relevo/base/ports';
 import { durationText } from '@relevo/base/quantities';
-import type { WrongClock } from '../peers/calls/inspection.ts';
+import type { SkewedMachineClock } from '../peers/calls/inspection.ts';
 import { clocksAgree } from './vote.ts';
 import type { ClockReading } from './vote.ts';
 
@@ -11,7 +11,7 @@ const REMINDER_MS = 600_000;
 export class ClockSkewMonitor {
   readonly #deps: Pick<Ports, 'clock' | 'logger'>;
   readonly #ownId: number;
-  #current: readonly WrongClock[] = [];
+  #current: readonly SkewedMachineClock[] = [];
   /** The last warning about each node whose clock is still wrong, as far as is known. */
   readonly #warned = new Map<number, { readonly offsetMs: number; readonly atMs: number }>();
 
@@ -32,13 +32,13 @@ export class ClockSkewMonitor {
     );
   }
 
-  get current(): readonly WrongClock[] {
+  get current(): readonly SkewedMachineClock[] {
     return this.#current;
   }
 
   /** Compares `readings` with this node's time `originMs`. `isConfirmed` says that a majority has agreed on that. */
   review(readings: readonly ClockReading[], originMs: number, isConfirmed: boolean): void {
-    const wrong: WrongClock[] = [];
+    const wrong: SkewedMachineClock[] = [];
     for (const { nodeId, hostOriginMs } of readings) {
       if (!clocksAgree(hostOriginMs, originMs))
         wrong.push(this.#describe(nodeId, Math.round(hostOriginMs - originMs), isConfirmed));
@@ -49,7 +49,7 @@ export class ClockSkewMonitor {
     for (const clock of wrong) this.#warn(clock);
   }
 
-  #describe(nodeId: number, offsetMs: number, isConfirmed: boolean): WrongClock {
+  #describe(nodeId: number, offsetMs: number, isConfirmed: boolean): SkewedMachineClock {
     const distance = durationText(Math.abs(offsetMs));
     const offset = `the clock of node ${nodeId} is ${distance} ${offsetMs > 0 ? 'ahead of' : 'behind'}`;
     const problem = isConfirmed
@@ -60,7 +60,7 @@ export class ClockSkewMonitor {
     return { nodeId, offsetMs, problem, advice };
   }
 
-  #warn({ nodeId, offsetMs, problem, advice }: WrongClock): void {
+  #warn({ nodeId, offsetMs, problem, advice }: SkewedMachineClock): void {
     const atMs = this.#deps.clock.monotonicMs();
     const last = this.#warned.get(nodeId);
     if (last && clocksAgree(last.offsetMs, offsetMs) && atMs - last.atMs < REMINDER_MS) return;

@@ -13,7 +13,7 @@ import type { ReadClockRequest, ReadClockResponse } from '@relevo/rpc/gen/cluste
 import type { NodeComponent } from '../component.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { PeerNodeClient } from '../metadata/peer-node-client.ts';
-import type { WrongClock } from '../peers/calls/inspection.ts';
+import type { SkewedMachineClock } from '../peers/calls/inspection.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 import {
   CLOCK_TOLERANCE_MS,
@@ -101,7 +101,7 @@ export class ClockSynchronizer implements NodeComponent {
   }
 
   /** The clocks that differed from this node's time in the last round. */
-  get wrongClocks(): readonly WrongClock[] {
+  get wrongClocks(): readonly SkewedMachineClock[] {
     return this.#wrongClocks.current;
   }
 

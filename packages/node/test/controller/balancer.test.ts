@@ -2,7 +2,7 @@
 import { Balancer } from '#compiled/controller/balancer';
 import { notControllerError } from '#compiled/controller/controller-errors';
 import { ApiError } from '@relevo/base/errors';
-import { METADATA_VERSION, MOVES_LEVEL } from '@relevo/controller/cluster/features';
+import { METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -10,7 +10,7 @@ import { expect, test } from 'vitest';
 /** The first round records that no broker is lost any more, and then plans the rebalance. */
 const IMAGE = {
   ...EMPTY_IMAGE,
-  features: new Map([[METADATA_VERSION, MOVES_LEVEL]]),
+  features: new Map([[METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL]]),
   balancer: { ...EMPTY_IMAGE.balancer, lost: [7], rebalance: 'requested' },
 };
 

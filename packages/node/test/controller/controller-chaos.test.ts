@@ -4,7 +4,7 @@
  */
 import { brokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { regressionsOf } from '@relevo/controller/metadata/invariants';
+import { metadataRegressionsOf } from '@relevo/controller/metadata/invariants';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { ControllerWorld } from './controller-world.ts';
@@ -36,7 +36,7 @@ async function chaos(seed: number): Promise<string> {
       .map(({ publisher }) => publisher.image())
       .reduce((a, b) => (a.index >= b.index ? a : b));
     if (before !== undefined && newest.index >= before.index) {
-      expect(regressionsOf(before, newest)).toEqual([]);
+      expect(metadataRegressionsOf(before, newest)).toEqual([]);
     }
     if (before === undefined || newest.index > before.index) before = newest;
     checkLeases(cluster, newest);

@@ -12,7 +12,7 @@ import { SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { BrokerImage, ClusterImage, PartitionImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
-import { violationsOf } from '@relevo/controller/metadata/invariants';
+import { metadataViolationsOf } from '@relevo/controller/metadata/invariants';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { ControllerService } from '#compiled/controller/controller-service';
 import { BrokerLifecycle } from '#compiled/lifecycle/broker-lifecycle';
@@ -387,7 +387,7 @@ export class ControllerWorld {
     for (const { process, publisher } of this.nodes.values()) {
       if (!process.alive) continue;
       const image = publisher.image();
-      const broken = violationsOf(image);
+      const broken = metadataViolationsOf(image);
       if (broken.length > 0) throw new Error(`${process.name}: ${broken.join('\n')}`);
       const hash = imageHash(image);
       if ((hashes.get(image.index) ?? hash) !== hash) throw new Error('two images of one index');

@@ -1,13 +1,17 @@
 /** The controller finalizes feature levels in a rolling upgrade. */
 import { brokerId } from '@relevo/base/ids';
-import { METADATA_VERSION, SUPPORTED_FEATURES, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  SUPPORTED_FEATURES,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import { expect, test } from 'vitest';
 import { ControllerWorld } from './controller-world.ts';
 
 const supports = (max: number): SupportedFeatures => new Map([[METADATA_VERSION, { min: 0, max }]]);
 const levelIn = (cluster: ControllerWorld): number =>
-  levelOf(cluster.image().features, METADATA_VERSION);
+  finalizedFeatureLevel(cluster.image().features, METADATA_VERSION);
 
 /** Restarts a node with another version. */
 async function upgrade(

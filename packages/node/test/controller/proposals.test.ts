@@ -6,11 +6,14 @@ import { decide } from '@relevo/controller/decide';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
-import { violationsOf } from '@relevo/controller/metadata/invariants';
-import { replay } from '@relevo/controller/replay';
+import { metadataViolationsOf } from '@relevo/controller/metadata/invariants';
+import { replayMetadataRecords } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
-import { ENTRY_BYTES_MAX, MetadataProposals } from '#compiled/controller/metadata-proposals';
-import { decodeRecords } from '#compiled/metadata/record-codec';
+import {
+  METADATA_ENTRY_BYTES_MAX,
+  MetadataProposals,
+} from '#compiled/controller/metadata-proposals';
+import { decodeMetadataRecords } from '#compiled/metadata/record-codec';
 import { describe, expect, test } from 'vitest';
 
 /** All partitions of a topic get their first leaders at once, which makes the largest entries. */
@@ -68,10 +71,10 @@ class Bench {
   async commit(): Promise<number> {
     const next = this.underWay.shift();
     if (next === undefined) throw new Error('nothing was proposed');
-    const records = decodeRecords(next.data);
+    const records = decodeMetadataRecords(next.data);
     const index = logIndex(this.committed.index + 1);
-    this.committed = replay(this.committed, records, { index, term: term(1) }).image;
-    expect(violationsOf(this.committed)).toEqual([]);
+    this.committed = replayMetadataRecords(this.committed, records, { index, term: term(1) }).image;
+    expect(metadataViolationsOf(this.committed)).toEqual([]);
     next.resolve(index);
     await this.turn();
     return records.length;
@@ -294,8 +297,8 @@ describe('proposals', () => {
     await bench.turn();
     expect(bench.underWay.length).toBeGreaterThan(1);
     for (const { data } of bench.underWay) {
-      expect(data.length).toBeLessThanOrEqual(ENTRY_BYTES_MAX);
-      const records = decodeRecords(data);
+      expect(data.length).toBeLessThanOrEqual(METADATA_ENTRY_BYTES_MAX);
+      const records = decodeMetadataRecords(data);
       const partitions = records.filter(({ kind }) => kind === 'partitionCreation').length;
       expect(partitions % 10_000).toBe(0);
     }
@@ -308,7 +311,8 @@ describe('proposals', () => {
     } as const;
     const { records } = decide(bench.committed, command, DEFAULTS);
     expect(records.length).toBe(30_001);
-    const expected = replay(bench.committed, records, bench.committed).image.topicsById;
+    const expected = replayMetadataRecords(bench.committed, records, bench.committed).image
+      .topicsById;
     const fenced = bench.proposals.execute(command);
     // With two brokers left, this is refused. So it must not be decided between two slices.
     const late = outcome(bench.create('late', 1, 3));

@@ -1,5 +1,5 @@
 import { brokerId } from '@relevo/base/ids';
-import type { Ports, ProbeResult } from '@relevo/base/ports';
+import type { Ports, ConnectionProbeResult } from '@relevo/base/ports';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { VoterAddressCheck } from '#compiled/metadata/voter-address-check';
@@ -9,7 +9,7 @@ const VOTERS = [1, 2, 3].map((id) => ({ id: brokerId(id), address: `broker-${id}
 /**
  * The outcome after two minutes, if `answer` decides the result of probes by name and time in ms.
  */
-async function told(answer: (name: string, nowMs: number) => ProbeResult): Promise<{
+async function told(answer: (name: string, nowMs: number) => ConnectionProbeResult): Promise<{
   reasons: string[];
   atMs: number;
   probes: number;
@@ -24,7 +24,7 @@ async function told(answer: (name: string, nowMs: number) => ProbeResult): Promi
     const { clock, timers, logger } = ports;
     const startMs = clock.monotonicMs();
     const nowMs = (): number => clock.monotonicMs() - startMs;
-    const probe = (address: string): Promise<ProbeResult> => {
+    const probe = (address: string): Promise<ConnectionProbeResult> => {
       result.probes++;
       return Promise.resolve(answer(address, nowMs()));
     };
@@ -59,7 +59,7 @@ test('if a majority of the names stays unknown, that is reported once after the 
   expect(atMs).toBeLessThan(62_000);
 });
 
-test.each<ProbeResult>(['accepted', 'refused', 'silent'])(
+test.each<ConnectionProbeResult>(['accepted', 'refused', 'silent'])(
   'if a majority is known (%s), there is no retry',
   async (known) => {
     const result = await told((address) => (address === 'broker-3:9093' ? 'unknown' : known));

@@ -1,5 +1,5 @@
 import type { Ports } from '@relevo/base/ports';
-import { AppendScheduler } from '#compiled/coordinators/append-scheduler';
+import { CoordinatorAppendScheduler } from '#compiled/coordinators/append-scheduler';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -11,7 +11,7 @@ test.each([
   const world = new World({ seed: 1, limitMs: 10_000 });
   return world.run(async () => {
     const ports = await new Promise<Ports>((resolve) => world.process('broker').boot(resolve));
-    const rounds = new AppendScheduler(ports, 1_000);
+    const rounds = new CoordinatorAppendScheduler(ports, 1_000);
     const startMs = world.nowMs;
     rounds.next((done) => done());
     rounds.next((done) => ports.timers.after(commitMs, done));

@@ -2,7 +2,7 @@ import type { Channel, Ports } from '@relevo/base/ports';
 import { AdminService, describeTopicsRequest } from '@relevo/rpc/gen/client/admin';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
+import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { outcomeOf } from '../../../server/test/gateway/plain-world.ts';
@@ -10,7 +10,7 @@ import { outcomeOf } from '../../../server/test/gateway/plain-world.ts';
 const CALL = { deadlineMs: 10_000 };
 
 async function running(
-  options: ClusterOptions,
+  options: SimulatedClusterOptions,
   scenario: (world: World, cluster: SimulatedCluster, channel: Channel) => Promise<void>,
 ): Promise<void> {
   const world = new World({ seed: 1, limitMs: 600_000 });

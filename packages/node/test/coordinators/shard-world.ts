@@ -1,17 +1,17 @@
 /** Brokers that run a small coordinator on the topic `orders`. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { StateBudgets } from '@relevo/base/state-budgets';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type {
   CallId,
   CoordinatorRecord,
-  Decision,
-  Now,
-  Reply,
-  Shard,
+  CoordinatorDecision,
+  CoordinatorTime,
+  CoordinatorReply,
+  CoordinatorStateShard,
 } from '@relevo/coordination/shard';
-import { EMPTY_DECISION } from '@relevo/coordination/shard';
+import { EMPTY_COORDINATOR_DECISION } from '@relevo/coordination/shard';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
-import { ShardHost } from '#compiled/coordinators/shard-host';
+import { CoordinatorShardHost } from '#compiled/coordinators/shard-host';
 import type { ShardCallOutcome } from '#compiled/coordinators/running-shard';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 
@@ -26,12 +26,16 @@ type Asked =
   | { readonly kind: 'keep'; readonly key: string };
 
 /** A table, some of whose keys live as long as somebody keeps them. */
-class TableShard implements Shard<Asked, string, string> {
+class TableShard implements CoordinatorStateShard<Asked, string, string> {
   readonly #table = new Map<string, string>();
   readonly #sessions = new Map<string, number>();
   readonly #waiting = new Map<CallId, string>();
 
-  handle(asked: Asked, to: CallId, { monotonicMs }: Now): Decision<string, string> {
+  handle(
+    asked: Asked,
+    to: CallId,
+    { monotonicMs }: CoordinatorTime,
+  ): CoordinatorDecision<string, string> {
     switch (asked.kind) {
       case 'set': {
         const entries = Object.entries(asked.values);
@@ -45,7 +49,7 @@ class TableShard implements Shard<Asked, string, string> {
         return answer(to, this.#table.get(asked.key) ?? 'nothing');
       case 'await':
         this.#waiting.set(to, asked.key);
-        return EMPTY_DECISION;
+        return EMPTY_COORDINATOR_DECISION;
       case 'keep':
         this.#sessions.set(asked.key, monotonicMs + SESSION_MS);
         return answer(to, this.#table.get(asked.key) ?? 'nothing');
@@ -57,7 +61,7 @@ class TableShard implements Shard<Asked, string, string> {
   needsFreshState = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'latest';
   needsAllWritten = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'written';
 
-  #woken(values: Readonly<Record<string, string>>): Reply<string>[] {
+  #woken(values: Readonly<Record<string, string>>): CoordinatorReply<string>[] {
     return [...this.#waiting].flatMap(([to, key]) => {
       const value = values[key];
       return value !== undefined && this.#waiting.delete(to) ? [reply(to, value)] : [];
@@ -68,21 +72,21 @@ class TableShard implements Shard<Asked, string, string> {
     this.#waiting.delete(call);
   }
 
-  tick({ monotonicMs }: Now): Decision<string, string> {
+  tick({ monotonicMs }: CoordinatorTime): CoordinatorDecision<string, string> {
     const gone = [...this.#sessions].filter(([, endMs]) => endMs <= monotonicMs);
     for (const [key] of gone) this.#sessions.delete(key);
-    return { ...EMPTY_DECISION, records: gone.map(([key]) => record(key, null)) };
+    return { ...EMPTY_COORDINATOR_DECISION, records: gone.map(([key]) => record(key, null)) };
   }
 
   nextDeadlineMs(): number | undefined {
     return this.#sessions.size === 0 ? undefined : Math.min(...this.#sessions.values());
   }
 
-  topicsChanged = (): Decision<string, string> => EMPTY_DECISION;
-  loaded({ monotonicMs }: Now): Decision<string, string> {
+  topicsChanged = (): CoordinatorDecision<string, string> => EMPTY_COORDINATOR_DECISION;
+  loaded({ monotonicMs }: CoordinatorTime): CoordinatorDecision<string, string> {
     const kept = [...this.#table.keys()].filter((key) => key.startsWith('kept'));
     for (const key of kept) this.#sessions.set(key, monotonicMs + SESSION_MS);
-    return EMPTY_DECISION;
+    return EMPTY_COORDINATOR_DECISION;
   }
 
   replay({ key, value }: CoordinatorRecord): void {
@@ -95,14 +99,17 @@ const record = (key: string, value: string | null): CoordinatorRecord => ({
   key: utf8Encode(key),
   value: value === null ? null : utf8Encode(value),
 });
-const reply = (to: CallId, response: string): Reply<string> => ({ to, outcome: { response } });
-const answer = (to: CallId, response: string): Decision<string, string> => ({
-  ...EMPTY_DECISION,
+const reply = (to: CallId, response: string): CoordinatorReply<string> => ({
+  to,
+  outcome: { response },
+});
+const answer = (to: CallId, response: string): CoordinatorDecision<string, string> => ({
+  ...EMPTY_COORDINATOR_DECISION,
   replies: [reply(to, response)],
 });
 
 export class ShardWorld extends PartitionWorld {
-  readonly hosts = new Map<number, ShardHost<Asked, string, string>>();
+  readonly hosts = new Map<number, CoordinatorShardHost<Asked, string, string>>();
   readonly notices: string[] = [];
 
   /** Boots brokers that coordinate. */
@@ -114,11 +121,11 @@ export class ShardWorld extends PartitionWorld {
       const { ports, manager: partitions } = this.broker(id);
       this.hosts.set(
         id,
-        new ShardHost(
+        new CoordinatorShardHost(
           {
             ...ports,
             partitions,
-            stateBudgets: new StateBudgets(Infinity),
+            stateBudgets: new StateMemoryBudgets(Infinity),
             expiry: { nowMs: () => ports.clock.wallMs(), pause: () => undefined },
             codecs: simulatedCodecs,
           },

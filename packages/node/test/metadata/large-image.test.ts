@@ -3,16 +3,16 @@ import { ControllerEventLogger } from '#compiled/controller/controller-event-log
 import { MetadataStreams } from '#compiled/controller/metadata-streams';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import {
-  decodeSnapshot,
-  encodeSnapshot,
-  encodeSnapshotYielding,
+  decodeMetadataSnapshot,
+  encodeMetadataSnapshot,
+  encodeMetadataSnapshotYielding,
   imageFromSnapshot,
 } from '#compiled/metadata/record-codec';
 import { brokerId, logIndex, term, uuid, type Uuid } from '@relevo/base/ids';
 import { EMPTY_IMAGE, type ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
 import type { MetadataRecord } from '@relevo/controller/records';
-import { fullDelta, replay } from '@relevo/controller/replay';
+import { fullMetadataDelta, replayMetadataRecords } from '@relevo/controller/replay';
 import { followMetadataRequest, type MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import { quorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import { World } from '@relevo/simulation/world';
@@ -33,7 +33,8 @@ const creation = (number: number, length = 1): MetadataRecord[] => [
 const imageAfter = (...entries: MetadataRecord[][]): ClusterImage =>
   entries.reduce(
     (image, records) =>
-      replay(image, records, { index: logIndex(image.index + 1), term: term(1) }).image,
+      replayMetadataRecords(image, records, { index: logIndex(image.index + 1), term: term(1) })
+        .image,
     EMPTY_IMAGE,
   );
 
@@ -45,12 +46,12 @@ test('a snapshot that takes several turns has the same bytes, and gives the same
   );
   const world = new World({ seed: 1 });
   const bytes = await world.run(async () => {
-    const encoding = encodeSnapshotYielding(image, (await world.boot('node')).timers);
+    const encoding = encodeMetadataSnapshotYielding(image, (await world.boot('node')).timers);
     expect(encoding).toBeInstanceOf(Promise);
     return encoding;
   });
-  expect(Buffer.compare(bytes, encodeSnapshot(image))).toBe(0);
-  expect(imageHash(decodeSnapshot(bytes))).toBe(imageHash(image));
+  expect(Buffer.compare(bytes, encodeMetadataSnapshot(image))).toBe(0);
+  expect(imageHash(decodeMetadataSnapshot(bytes))).toBe(imageHash(image));
 });
 
 test.each([
@@ -103,7 +104,7 @@ test('new partitions beyond the tested limit cause one warning', async () => {
     const log = new ControllerEventLogger(await world.boot('node'));
     for (const replicas of [100_000, 100_001, 100_002]) {
       const replicaCounts = new Map([[brokerId(2), { replicas, leaders: 0 }]]);
-      log.write(fullDelta(image), { ...image, replicaCounts });
+      log.write(fullMetadataDelta(image), { ...image, replicaCounts });
     }
   });
   expect(warnings).toEqual([expect.stringContaining('broker 2 has 100001 replicas')]);

@@ -6,17 +6,17 @@ import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
 import type { MetadataRecord } from '@relevo/controller/records';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { replay } from '@relevo/controller/replay';
+import { replayMetadataRecords } from '@relevo/controller/replay';
 import { followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import { MetadataStreams } from '#compiled/controller/metadata-streams';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import type { CommittedEntry } from '#compiled/metadata/metadata-publisher';
 import {
-  decodeRecords,
-  decodeSnapshot,
-  encodeRecords,
-  encodeSnapshot,
+  decodeMetadataRecords,
+  decodeMetadataSnapshot,
+  encodeMetadataRecords,
+  encodeMetadataSnapshot,
   imageFromSnapshot,
 } from '#compiled/metadata/record-codec';
 import { World } from '@relevo/simulation/world';
@@ -131,23 +131,23 @@ const RECORDS: readonly MetadataRecord[] = Object.values(EXAMPLES).flat();
 
 describe('records', () => {
   test('are decoded as they were encoded, including absent fields and broker 0', () => {
-    expect(decodeRecords(encodeRecords(RECORDS))).toEqual(RECORDS);
-    expect(decodeRecords(new Uint8Array())).toEqual([]);
+    expect(decodeMetadataRecords(encodeMetadataRecords(RECORDS))).toEqual(RECORDS);
+    expect(decodeMetadataRecords(new Uint8Array())).toEqual([]);
   });
 
   test('of a newer version are refused, not skipped', () => {
     // Field 99 of a record, with an empty message as its value.
     const unknown = Uint8Array.of(0x0a, 0x03, 0x9a, 0x06, 0x00);
-    expect(() => decodeRecords(unknown)).toThrow(/newer/);
+    expect(() => decodeMetadataRecords(unknown)).toThrow(/newer/);
   });
 
   test('a snapshot restores the same image; equal images give equal bytes', () => {
     const at = { index: logIndex(9), term: term(2) };
-    const { image } = replay(EMPTY_IMAGE, RECORDS.slice(0, -2), at);
-    const bytes = encodeSnapshot(image);
-    const restored = decodeSnapshot(bytes);
+    const { image } = replayMetadataRecords(EMPTY_IMAGE, RECORDS.slice(0, -2), at);
+    const bytes = encodeMetadataSnapshot(image);
+    const restored = decodeMetadataSnapshot(bytes);
     expect(imageHash(restored)).toBe(imageHash(image));
-    expect(encodeSnapshot(restored)).toEqual(bytes);
+    expect(encodeMetadataSnapshot(restored)).toEqual(bytes);
     expect(restored.index).toBe(9);
   });
 });
@@ -162,7 +162,7 @@ const NO_METRICS: Metrics = {
 const entry = (index: number, records: readonly MetadataRecord[] = []): CommittedEntry => ({
   index: logIndex(index),
   term: term(1),
-  data: records.length === 0 ? new Uint8Array() : encodeRecords(records),
+  data: records.length === 0 ? new Uint8Array() : encodeMetadataRecords(records),
 });
 
 /** One entry per kind of record. */
@@ -183,7 +183,7 @@ describe('the publisher', () => {
   test('a snapshot replaces the log, and the changes are published', () => {
     const whole = new MetadataPublisher({ metrics: NO_METRICS });
     whole.applyCommitted(LOG.slice(0, 10));
-    const [bytes, index] = [encodeSnapshot(whole.image()), whole.image().index];
+    const [bytes, index] = [encodeMetadataSnapshot(whole.image()), whole.image().index];
     const publisher = new MetadataPublisher({ metrics: NO_METRICS });
     publisher.applyCommitted(LOG.slice(0, 6));
     const deltas: MetadataDelta[] = [];

@@ -6,8 +6,11 @@ import type { MessageStream } from '@relevo/base/ports';
 import { BrokerCalls } from '#compiled/peers/broker-calls';
 import { ACTIVITY_STREAM } from '#compiled/peers/calls/inspection';
 import { MQTT_RETAINED_SHARD_CALL } from '#compiled/peers/calls/mqtt';
-import { PROXY_ACKNOWLEDGE, PROXY_RELEASE_ALL } from '#compiled/peers/calls/queues';
-import { LEASES_PROGRESS } from '#compiled/peers/calls/stateless';
+import {
+  PROXY_SHARE_ACKNOWLEDGE_CALL,
+  PROXY_SHARE_RELEASE_ALL_CALL,
+} from '#compiled/peers/calls/queues';
+import { OFFSET_LEASES_PROGRESS_CALL } from '#compiled/peers/calls/stateless';
 import { NoAnswerError } from '#compiled/peers/broker-connections';
 import { legacyGroupCall, legacyGroupRoutes } from '#compiled/peers/legacy-group-calls';
 import { World } from '@relevo/simulation/world';
@@ -188,7 +191,7 @@ describe('what arrives is checked', () => {
     withTwoBrokers(async ({ both, errors }) => {
       const served = [];
       const call = both((calls) =>
-        calls.define(LEASES_PROGRESS, async (request) => (served.push(request), [])),
+        calls.define(OFFSET_LEASES_PROGRESS_CALL, async (request) => (served.push(request), [])),
       );
       await expect(call(OTHER, { groupId: 'g', topic: 't' })).rejects.toThrow(
         '"leases.progress": request.group is not a string',
@@ -200,7 +203,7 @@ describe('what arrives is checked', () => {
   test('a malformed response counts as no answer', () =>
     withTwoBrokers(async ({ both, errors }) => {
       const call = both((calls) =>
-        calls.define(LEASES_PROGRESS, async () => [{ partition: 0, from: Infinity }]),
+        calls.define(OFFSET_LEASES_PROGRESS_CALL, async () => [{ partition: 0, from: Infinity }]),
       );
       await expect(call(OTHER, where)).rejects.toBeInstanceOf(NoAnswerError);
       expect(errors).toEqual([expect.stringContaining('response[0].from is not a number')]);
@@ -240,7 +243,7 @@ describe('what arrives is checked', () => {
   ])('the code %s in a response is read as %s', (code, read) =>
     withTwoBrokers(async ({ both }) => {
       const call = both((calls) =>
-        calls.define(PROXY_ACKNOWLEDGE, async () => ({ code, message: 'why' })),
+        calls.define(PROXY_SHARE_ACKNOWLEDGE_CALL, async () => ({ code, message: 'why' })),
       );
       const at = { topicId: 't', partition: 0 };
       const refusal = await call(OTHER, { group: 'g', member: 'm', at, acknowledgements: [] });
@@ -251,7 +254,9 @@ describe('what arrives is checked', () => {
 
   test('a broker of metadata.version 5 names no caller', () =>
     withTwoBrokers(async ({ both }) => {
-      const call = both((calls) => calls.define(PROXY_RELEASE_ALL, async () => undefined));
+      const call = both((calls) =>
+        calls.define(PROXY_SHARE_RELEASE_ALL_CALL, async () => undefined),
+      );
       await expect(call(OTHER, { group: 'g', member: 'm' })).resolves.toBeUndefined();
     }));
 });

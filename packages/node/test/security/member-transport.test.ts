@@ -6,7 +6,7 @@ import type {
   Channel,
   MessageStream,
   Method,
-  MethodKind,
+  RpcMethodKind,
   Ports,
   Route,
   Transport,
@@ -21,7 +21,7 @@ import type { TransportWorld } from '../../../base/test/transport-contract.ts';
 
 const secrets = [utf8Encode('a secret of this test, long enough')];
 
-const forCluster = <Request, Response, Kind extends MethodKind>(
+const forCluster = <Request, Response, Kind extends RpcMethodKind>(
   method: Method<Request, Response, Kind>,
 ): Method<Request, Response, Kind> => ({ ...method, audience: 'cluster' });
 

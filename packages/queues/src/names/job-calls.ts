@@ -5,7 +5,7 @@ import { existingTopic } from '@relevo/services/core/access';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { CancelJobResult, QueueAdmin } from '../services/queue-admin.ts';
-import { latestWrittenJob, unlessLostInFailover } from './job-name.ts';
+import { latestWrittenJob, jobNameUnlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';
 import type { JobNameKey, JobNameStore, JobNameStoreDeps } from './job-name-store.ts';
 
@@ -86,7 +86,7 @@ export class SingleJobService {
     await names.checkLevel();
     if (!image().topicsByName.has(asked.topic)) await freshness.untilCurrent();
     const at = names.keyOf(existingTopic(this.#deps, caller, asked.topic), jobId);
-    const name = unlessLostInFailover(at.topic, await names.settled(at));
+    const name = jobNameUnlessLostInFailover(at.topic, await names.settled(at));
     const { partition, offset } = latestWrittenJob(name) ?? {};
     if (name && partition !== undefined && offset !== undefined)
       return { job: { ...asked, partition, offset }, stored: { at, name } };

@@ -7,11 +7,11 @@ import { uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import type { StoredNames } from '@relevo/coordination/idempotency/name-shard';
+import type { StoredJobNames } from '@relevo/coordination/idempotency/name-shard';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
-import { latestWrittenJob, unlessLostInFailover } from './job-name.ts';
+import { latestWrittenJob, jobNameUnlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';
 import { parseJobNameEntry } from './job-name-store.ts';
 import type { JobNameStore } from './job-name-store.ts';
@@ -35,7 +35,7 @@ interface Candidate {
 export class JobNameExpiry {
   readonly #retentionMs: number;
   readonly #deps: JobNameExpiryDeps;
-  readonly #sweeping = new WeakSet<StoredNames>();
+  readonly #sweeping = new WeakSet<StoredJobNames>();
   /** For each entry of a name whose job was found finished: the monotonic time at which it may go. */
   readonly #expiresMs = new WeakMap<object, number>();
 
@@ -45,7 +45,7 @@ export class JobNameExpiry {
   }
 
   /** Looks at each name once, unless that is under way already. It never rejects. */
-  async sweep(stored: StoredNames): Promise<void> {
+  async sweep(stored: StoredJobNames): Promise<void> {
     const { clock, timers, logger } = this.#deps;
     if (this.#sweeping.has(stored)) return;
     this.#sweeping.add(stored);
@@ -88,7 +88,7 @@ export class JobNameExpiry {
     const { names, topicQueues, offsets } = this.#deps;
     const jobs = await Promise.all(
       all.map(async ({ key, name: stored }) => {
-        const name = unlessLostInFailover(topic, stored);
+        const name = jobNameUnlessLostInFailover(topic, stored);
         // A sender may have died after its write.
         return latestWrittenJob(
           name && !name.plan.written ? await names.probe({ topic, key }, name) : name,

@@ -12,24 +12,28 @@ import type { Ports } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
-import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOB_NAMES_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import { NAME_PREFIX } from '@relevo/coordination/idempotency/name-shard';
+import { JOB_NAME_KEY_PREFIX } from '@relevo/coordination/idempotency/name-shard';
 import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import type { IdempotentSends, SendPlan } from '@relevo/services/relay/idempotent-sends';
+import type { IdempotentSends, IdempotentSendPlan } from '@relevo/services/relay/idempotent-sends';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { Relay } from '@relevo/services/relay/relay';
 import { toBase64 } from '@relevo/services/security/passwords';
-import { unlessLostInFailover } from './job-name.ts';
+import { jobNameUnlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';
 
 /** Marks the record of a send that has contested a plan. Its value is the send's id. */
-export const CONTENDER_HEADER = 'relevo-job-send';
+export const SEND_CONTENDER_HEADER = 'relevo-job-send';
 /** How long a plan is left to its own sender, at most, and as a share of the waiting call's time. */
 const [PATIENCE_MS, PATIENCE_SHARE] = [1_000, 0.25];
 const POLLING: RetryPolicy = { initialMs: 2, maxMs: 100 };
@@ -58,7 +62,7 @@ export class JobNameStore {
   }
 
   get hasLevel(): boolean {
-    return levelOf(this.#deps.image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    return finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
   }
 
   async checkLevel(): Promise<void> {
@@ -70,7 +74,7 @@ export class JobNameStore {
 
   keyOf(topic: LiveTopic, jobId: string): JobNameKey {
     const hash = this.#deps.cryptography.hash('sha256', utf8Encode(topic.id + jobId));
-    return { topic, key: NAME_PREFIX + toBase64(hash.subarray(0, DIGEST_BYTES)) };
+    return { topic, key: JOB_NAME_KEY_PREFIX + toBase64(hash.subarray(0, DIGEST_BYTES)) };
   }
 
   async get({ key }: JobNameKey): Promise<JobNameEntry | undefined> {
@@ -104,7 +108,8 @@ export class JobNameStore {
     for (let poll = 0; clock.monotonicMs() - startMs < TIMEOUT_MS; poll++) {
       const name = await this.get(at);
       if (name === undefined || name.plan.written !== undefined) return name;
-      if (name.sendIds.at(-1) === sendId || !unlessLostInFailover(at.topic, name)) return name;
+      if (name.sendIds.at(-1) === sendId || !jobNameUnlessLostInFailover(at.topic, name))
+        return name;
       const { generation } = name;
       if (generation !== awaited.generation) awaited = { generation, sinceMs: clock.monotonicMs() };
       if (clock.monotonicMs() - awaited.sinceMs < patienceMs)
@@ -131,7 +136,7 @@ export class JobNameStore {
     // The leader refuses a batch that is marked as invalid, unless it is a repeat.
     const call = { acks: -1, endMs: clock.monotonicMs() + TIMEOUT_MS, invalid: 'it is a probe' };
     const empty = splitIntoBatches(at.topic.name, [{ key: new Uint8Array(), partition }], layout);
-    let written: SendPlan['written'];
+    let written: IdempotentSendPlan['written'];
     try {
       written = await Promise.all(
         empty.map(async (portion) => {
@@ -151,11 +156,11 @@ export class JobNameStore {
   async finish(
     at: JobNameKey,
     planned: JobNameEntry,
-    written: SendPlan['written'],
+    written: IdempotentSendPlan['written'],
   ): Promise<JobNameEntry | undefined> {
     let name: JobNameEntry | undefined = planned;
     // A plan changes at most once before it is finished: when it is contested.
-    while (name?.plan.written === undefined && name && isSamePlan(name, planned)) {
+    while (name?.plan.written === undefined && name && hasSameSendPlan(name, planned)) {
       const next: JobNameEntry = { ...name, plan: { ...name.plan, ...(written && { written }) } };
       name = await this.swap(at, name, name.isContested ? await this.#withWinner(at, next) : next);
     }
@@ -173,7 +178,7 @@ export class JobNameStore {
       (await this.#deps.offsets.find(topic.name, partition, EARLIEST_TIMESTAMP)) <= offset
     )
       throw new ApiError('REQUEST_TIMED_OUT', 'the job cannot be read yet: try again');
-    const mark = record?.headers.find(({ key }) => key === CONTENDER_HEADER)?.value;
+    const mark = record?.headers.find(({ key }) => key === SEND_CONTENDER_HEADER)?.value;
     if (record?.offset !== offset || mark === undefined) return name;
     return {
       ...name,
@@ -205,7 +210,7 @@ export class JobNameStore {
   }
 }
 
-export const isSamePlan = ({ plan: a }: JobNameEntry, { plan: b }: JobNameEntry): boolean =>
+export const hasSameSendPlan = ({ plan: a }: JobNameEntry, { plan: b }: JobNameEntry): boolean =>
   a.id === b.id && a.epoch === b.epoch;
 
 /** The cast is safe, because only `JobNameStore` writes names. */

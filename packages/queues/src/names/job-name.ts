@@ -10,7 +10,7 @@
  */
 import type { LiveTopic } from '@relevo/controller/image';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
-import type { SendPlan } from '@relevo/services/relay/idempotent-sends';
+import type { IdempotentSendPlan } from '@relevo/services/relay/idempotent-sends';
 import type { Receipt } from '@relevo/services/relay/records';
 
 /** A name remembers the senders of this many generations. A replacement that is further behind is dropped. */
@@ -24,7 +24,7 @@ export interface JobNameEntry {
   readonly generation: number;
   /** The sends that have made the latest generations, oldest first. */
   readonly sendIds: readonly number[];
-  readonly plan: SendPlan;
+  readonly plan: IdempotentSendPlan;
   /** The job of the generation before. */
   readonly previous?: Receipt | undefined;
   /** The queue in which `previous` is cancelled before the record is written. */
@@ -75,13 +75,13 @@ export function nextNamedSendStep(
 export const jobNameRevision = (name: JobNameEntry | undefined): number =>
   name === undefined ? 0 : 2 * name.generation - (name.plan.written === undefined ? 1 : 0);
 
-export function nextGeneration(
+export function nextJobNameGeneration(
   topic: LiveTopic,
   stored: JobNameEntry | undefined,
   { sendId, replaceIn }: NamedJobSender,
-  plan: SendPlan,
+  plan: IdempotentSendPlan,
 ): JobNameEntry {
-  const before = unlessLostInFailover(topic, stored);
+  const before = jobNameUnlessLostInFailover(topic, stored);
   return {
     topicId: topic.id,
     timeline: timelineOf(topic).id,
@@ -104,7 +104,7 @@ export function latestWrittenJob(name: JobNameEntry | undefined): Receipt | unde
 }
 
 /** Returns undefined if a failover or restore has removed the name's job, or has interrupted its send. */
-export function unlessLostInFailover(
+export function jobNameUnlessLostInFailover(
   topic: LiveTopic,
   name: JobNameEntry | undefined,
 ): JobNameEntry | undefined {

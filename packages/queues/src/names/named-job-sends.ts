@@ -7,11 +7,11 @@ import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
-import { checkAllowed } from '@relevo/controller/topics/topic-state';
+import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import { checkRecordIds, sendDeduplicated } from '@relevo/services/relay/record-ids';
 import type {
@@ -25,12 +25,12 @@ import {
   latestWrittenJob,
   jobNameRevision,
   nextNamedSendStep,
-  unlessLostInFailover,
+  jobNameUnlessLostInFailover,
 } from './job-name.ts';
 import type { NamedJobSender } from './job-name.ts';
 import { NamedSendPlan } from './named-send-plan.ts';
 import type { NamedSendDecision, NamedSendPlanDeps, JobReplacement } from './named-send-plan.ts';
-import { CONTENDER_HEADER } from './job-name-store.ts';
+import { SEND_CONTENDER_HEADER } from './job-name-store.ts';
 import type { TopicQueues } from './topic-queues.ts';
 
 const ROUNDS_MAX = 50;
@@ -104,8 +104,8 @@ export class NamedJobSends {
   async #writable({ topic: name, records }: NamedSend): Promise<LiveTopic> {
     const { relay, image } = this.#deps;
     const topic = await relay.producer.topic(name, records);
-    return withRetries(this.#deps, async () => {
-      checkAllowed(image(), topic.id, 'write', 'write to it');
+    return withFailoverRetries(this.#deps, async () => {
+      checkTopicStateAllows(image(), topic.id, 'write', 'write to it');
       return image().topicsById.get(topic.id) ?? topic;
     });
   }
@@ -180,7 +180,7 @@ export class NamedJobSends {
         .map(async (entry) => {
           const at = names.keyOf(topic, entry.record.jobId);
           const seen = await names.settled(at, entry.record.sendId, timeoutMs);
-          const name = unlessLostInFailover(topic, seen);
+          const name = jobNameUnlessLostInFailover(topic, seen);
           const step = nextNamedSendStep(name, entry.record, name?.isCancelled === true);
           const ifCancelled = nextNamedSendStep(name, entry.record, true);
           const job = step === ifCancelled ? undefined : latestWrittenJob(name);
@@ -248,7 +248,7 @@ function leadersOf(entries: readonly Entry[]): number[] {
 
 function withName(record: NamedRecord, store: NamedSendPlan): RecordWithId {
   const { jobId, headers = [] } = record;
-  const own = headers.filter(({ key }) => key !== JOB_ID_HEADER && key !== CONTENDER_HEADER);
+  const own = headers.filter(({ key }) => key !== JOB_ID_HEADER && key !== SEND_CONTENDER_HEADER);
   const name = { key: JOB_ID_HEADER, value: utf8Encode(jobId) };
   return { ...record, id: jobId, store, headers: [...own, name] };
 }

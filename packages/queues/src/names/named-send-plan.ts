@@ -2,11 +2,11 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ReplacedState } from '@relevo/domain/record-ids';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
-import type { SendPlan, SendPlanStore } from '@relevo/services/relay/idempotent-sends';
+import type { IdempotentSendPlan, SendPlanStore } from '@relevo/services/relay/idempotent-sends';
 import type { QueueAdmin } from '../services/queue-admin.ts';
-import { nextGeneration } from './job-name.ts';
+import { nextJobNameGeneration } from './job-name.ts';
 import type { JobNameEntry, NamedJobSender, NamedSendStep } from './job-name.ts';
-import { CONTENDER_HEADER, isSamePlan } from './job-name-store.ts';
+import { SEND_CONTENDER_HEADER, hasSameSendPlan } from './job-name-store.ts';
 import type { JobNameKey, JobNameStore } from './job-name-store.ts';
 
 export interface JobReplacement {
@@ -52,12 +52,13 @@ export class NamedSendPlan implements SendPlanStore {
   /** A keyed send calls this to store its plan, and again when its write has succeeded or failed. */
   async swap({ value }: { readonly value: string }): Promise<string> {
     // The cast is safe, because the value comes from `IdempotentSends`.
-    const plan = JSON.parse(value) as SendPlan;
+    const plan = JSON.parse(value) as IdempotentSendPlan;
     const [{ names }, { at }, claimed] = [this.#deps, this.#decided, this.#claimed];
     if (claimed === undefined) return JSON.stringify(await this.#claim(plan));
     if (plan.written === undefined) {
       const name = await names.get(at);
-      this.isSuperseded = !name || name.plan.written !== undefined || !isSamePlan(name, claimed);
+      this.isSuperseded =
+        !name || name.plan.written !== undefined || !hasSameSendPlan(name, claimed);
     } else {
       const name = await names.finish(at, claimed, plan.written);
       // Another attempt of this send may have made a later generation, which is not this record.
@@ -68,7 +69,7 @@ export class NamedSendPlan implements SendPlanStore {
     return value;
   }
 
-  async #claim(wanted: SendPlan): Promise<SendPlan> {
+  async #claim(wanted: IdempotentSendPlan): Promise<IdempotentSendPlan> {
     const { sendId, replaceIn } = this.#send;
     const name = await this.#store(wanted);
     const plan = name && this.#planIn(name, wanted);
@@ -84,25 +85,25 @@ export class NamedSendPlan implements SendPlanStore {
     return plan;
   }
 
-  async #store(wanted: SendPlan): Promise<JobNameEntry | undefined> {
+  async #store(wanted: IdempotentSendPlan): Promise<JobNameEntry | undefined> {
     const { at, seen, step } = this.#decided;
     const { names } = this.#deps;
     if (step === 'begin')
-      return names.swap(at, seen, nextGeneration(at.topic, seen, this.#send, wanted));
+      return names.swap(at, seen, nextJobNameGeneration(at.topic, seen, this.#send, wanted));
     if (step !== 'contest' || seen === undefined || seen.isContested) return seen;
     return names.swap(at, seen, { ...seen, isContested: true });
   }
 
   /** Returns the plan that this attempt may carry out, if any. */
-  #planIn(name: JobNameEntry, wanted: SendPlan): SendPlan | undefined {
+  #planIn(name: JobNameEntry, wanted: IdempotentSendPlan): IdempotentSendPlan | undefined {
     const { seen, step } = this.#decided;
     const { sendId, replaceIn } = this.#send;
     const { plan } = name;
     const isOwn = name.sendIds.at(-1) === sendId;
     if (isOwn && plan.sendId === sendId) return plan;
-    if (isOwn || (step === 'contest' && seen && name.isContested && isSamePlan(name, seen))) {
+    if (isOwn || (step === 'contest' && seen && name.isContested && hasSameSendPlan(name, seen))) {
       const { id, epoch, written, details: { partition } = {} } = plan;
-      const mark = [CONTENDER_HEADER, String(sendId)] as const;
+      const mark = [SEND_CONTENDER_HEADER, String(sendId)] as const;
       const headers = [...(wanted.details?.headers ?? []), mark];
       const details = { ...wanted.details, partition, headers };
       return { ...wanted, id, epoch, details, ...(written && { written }) };

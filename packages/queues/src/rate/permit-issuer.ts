@@ -9,13 +9,16 @@ import { ApiError } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
 import { jobsPerMsOf, shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
-import { PermitBucket } from '@relevo/coordination/shares/permit-bucket';
-import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
-import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
-import { SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
+import { RateLimitPermitBucket } from '@relevo/coordination/shares/permit-bucket';
+import type {
+  RateLimitPermitAnswer,
+  RateLimitPermitPoll,
+} from '@relevo/coordination/shares/permit-bucket';
+import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
+import { SHARE_STATE_TOPIC, coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { LogQuery, PartitionIo } from '@relevo/replicas/partition-io';
-import { PERMIT_EXTENSION_MAX_MS } from './permits.ts';
+import type { LogLookupBase, PartitionIo } from '@relevo/replicas/partition-io';
+import { RATE_PERMIT_EXTENSION_MAX_MS } from './permits.ts';
 
 const ASSUMED_WAIT_MAX_MS = 1_000;
 
@@ -23,8 +26,8 @@ export interface PermitIssuerDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
-  readonly coordinators: Pick<Coordinators<ShareCalls>, 'locate' | 'callHere'>;
-  readonly deliveryLease: { readonly durationMs: number; isHeld(at: LogQuery): boolean };
+  readonly coordinators: Pick<Coordinators<ShareCoordinatorCalls>, 'locate' | 'callHere'>;
+  readonly deliveryLease: { readonly durationMs: number; isHeld(at: LogLookupBase): boolean };
 }
 
 /** This broker's leadership of one partition of `__share_group_state`. `groupSettings` are those at its start. */
@@ -34,12 +37,12 @@ interface Term extends Pick<ClusterImage, 'groupSettings'> {
 }
 
 interface LimitedQueue {
-  readonly bucket: PermitBucket;
+  readonly bucket: RateLimitPermitBucket;
   /** The monotonic time before which a successor would issue no permit. Infinity: unknown, after a failed write. */
   storedMs: number;
 }
 
-export class PermitIssuer {
+export class RateLimitPermitIssuer {
   readonly stop: () => void;
   readonly #deps: PermitIssuerDeps;
   readonly #terms = new Map<number, Term>();
@@ -59,7 +62,7 @@ export class PermitIssuer {
   }
 
   /** Answers a broker's poll for permits. Rejects with an ApiError if this broker cannot coordinate the queue now. */
-  async take(poll: PermitPoll): Promise<PermitAnswer> {
+  async take(poll: RateLimitPermitPoll): Promise<RateLimitPermitAnswer> {
     const { group } = poll;
     const queue = this.#termOf(group).queues.get(group);
     if (queue === undefined) return this.#load(group).then(() => this.take(poll));
@@ -105,15 +108,20 @@ export class PermitIssuer {
     const storedMs = waitMs > 0 ? Math.max(assumedMs, nowMs + waitMs) : assumedMs;
     // A wait that is too long for this limit was stored before the limit was raised.
     const emptyMs =
-      waitMs > gapMs + PERMIT_EXTENSION_MAX_MS ? Math.max(nowMs, leaseEndMs) : storedMs - gapMs;
-    term.queues.set(group, { bucket: new PermitBucket(term.leaderEpoch, emptyMs), storedMs });
+      waitMs > gapMs + RATE_PERMIT_EXTENSION_MAX_MS
+        ? Math.max(nowMs, leaseEndMs)
+        : storedMs - gapMs;
+    term.queues.set(group, {
+      bucket: new RateLimitPermitBucket(term.leaderEpoch, emptyMs),
+      storedMs,
+    });
   }
 
   /** Throws NOT_COORDINATOR unless this broker is sure to coordinate the queue. */
   #termOf(group: string): Term & { readonly leaderEpoch: number } {
     const { image, partitions, deliveryLease } = this.#deps;
     const topic = image().topicsByName.get(SHARE_STATE_TOPIC);
-    const partition = groupPartition(group, topic?.partitions.length ?? 1);
+    const partition = coordinatorPartitionOfGroup(group, topic?.partitions.length ?? 1);
     const at = { topicId: topic?.id ?? '', partition };
     const leaderEpoch = partitions.led(at)?.leaderEpoch ?? -1;
     const term = this.#terms.get(partition);

@@ -1,16 +1,16 @@
 /** The permits that a broker has got in one answer of the share coordinator, and the jobs that have used them. */
-import { offsetsOf, sizeOf } from '@relevo/coordination/shares/offset-ranges';
+import { offsetsInRange, offsetRangeSize } from '@relevo/coordination/shares/offset-ranges';
 import type { OffsetRange } from '@relevo/coordination/shares/share-types';
 
 /**
  * A job must be sent within this time after the poll for its permit. Otherwise jobs that wait
  * behind a stalled write or in a frozen broker would all start together.
  */
-export const PERMIT_TTL_MS = 700;
-/** The most time that a slow broker can ask for on top of `PERMIT_TTL_MS`. */
-export const PERMIT_EXTENSION_MAX_MS = 10_000;
+export const RATE_PERMIT_TTL_MS = 700;
+/** The most time that a slow broker can ask for on top of `RATE_PERMIT_TTL_MS`. */
+export const RATE_PERMIT_EXTENSION_MAX_MS = 10_000;
 
-export class PermitGrant {
+export class RateLimitPermitGrant {
   readonly id: string;
   readonly polledMs: number;
   readonly extensionMs: number;
@@ -28,7 +28,7 @@ export class PermitGrant {
   }
 
   get expiresMs(): number {
-    return this.polledMs + PERMIT_TTL_MS + this.extensionMs;
+    return this.polledMs + RATE_PERMIT_TTL_MS + this.extensionMs;
   }
 
   use(share: { permittedMs: number }, locked: readonly OffsetRange[]): void {
@@ -40,15 +40,16 @@ export class PermitGrant {
   settle(share: object, locked: readonly OffsetRange[], sent: readonly OffsetRange[]): void {
     this.unused += countJobs(locked) - countJobs(sent);
     const offsets = this.#sent.get(share) ?? new Set();
-    for (const offset of sent.flatMap(offsetsOf)) offsets.add(offset);
+    for (const offset of sent.flatMap(offsetsInRange)) offsets.add(offset);
     this.#sent.set(share, offsets);
   }
 
   /** Frees the permits of jobs that a worker has returned without starting them. */
   giveBack(share: object, jobs: OffsetRange): void {
-    for (const offset of offsetsOf(jobs)) if (this.#sent.get(share)?.delete(offset)) this.unused++;
+    for (const offset of offsetsInRange(jobs))
+      if (this.#sent.get(share)?.delete(offset)) this.unused++;
   }
 }
 
 export const countJobs = (ranges: readonly OffsetRange[]): number =>
-  ranges.reduce((sum, range) => sum + sizeOf(range), 0);
+  ranges.reduce((sum, range) => sum + offsetRangeSize(range), 0);

@@ -7,11 +7,21 @@ import { ApiError } from '@relevo/base/errors';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { jobsPerMsOf } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
-import { POLL_MIN_MS, capacityOf } from '@relevo/coordination/shares/permit-bucket';
-import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
+import {
+  PERMIT_POLL_MIN_MS,
+  permitBucketCapacity,
+} from '@relevo/coordination/shares/permit-bucket';
+import type {
+  RateLimitPermitAnswer,
+  RateLimitPermitPoll,
+} from '@relevo/coordination/shares/permit-bucket';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
-import type { AcquireRequest } from '@relevo/node/peers/calls/queues';
-import { PERMIT_EXTENSION_MAX_MS, PERMIT_TTL_MS, PermitGrant } from './permits.ts';
+import type { ShareAcquireRequest } from '@relevo/node/peers/calls/queues';
+import {
+  RATE_PERMIT_EXTENSION_MAX_MS,
+  RATE_PERMIT_TTL_MS,
+  RateLimitPermitGrant,
+} from './permits.ts';
 
 const RETRY_MS = 50;
 /** A throttle without requests is dropped after this time. Until then, unused permits can be given back. */
@@ -23,7 +33,7 @@ const FAILURES_PER_WARNING = 100;
 
 export interface QueueThrottleDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   readonly settingsOf: (group: string) => ShareSettings;
-  readonly poll: (request: Omit<PermitPoll, 'broker'>) => Promise<PermitAnswer>;
+  readonly poll: (request: Omit<RateLimitPermitPoll, 'broker'>) => Promise<RateLimitPermitAnswer>;
 }
 
 interface ThrottledShare {
@@ -34,11 +44,11 @@ interface ThrottledShare {
 
 /** A worker's request for jobs that needs permits. */
 interface Applicant {
-  readonly request: AcquireRequest;
+  readonly request: ShareAcquireRequest;
   /** The share partitions that the request waits for; none once it is answered. */
   readonly shares: readonly ThrottledShare[];
   /** Called after each poll, also if no permits are left. */
-  attempt(permits: PermitGrant): void;
+  attempt(permits: RateLimitPermitGrant): void;
 }
 
 export class QueueThrottle {
@@ -46,7 +56,7 @@ export class QueueThrottle {
   readonly #deps: QueueThrottleDeps;
   readonly #onIdle: () => void;
   readonly #waitingRequests = new Set<Applicant>();
-  #newest = new PermitGrant();
+  #newest = new RateLimitPermitGrant();
   /** How much longer than usual this broker asks its permits to last. */
   #extensionMs = 0;
   /** How long the last two polls took. The shorter one counts, so that a single stall is ignored. */
@@ -82,15 +92,16 @@ export class QueueThrottle {
   }
 
   /** Adapts the life of the next permits to how long these have taken. Call it when their jobs are sent, or are too late. */
-  settled({ polledMs, expiresMs, extensionMs }: PermitGrant): void {
+  settled({ polledMs, expiresMs, extensionMs }: RateLimitPermitGrant): void {
     const { clock, logger } = this.#deps;
     const tookMs = Math.ceil(clock.monotonicMs() - polledMs);
     if (clock.monotonicMs() > expiresMs) {
       const longerMs = Math.max(this.#extensionMs, 2 * extensionMs + EXTENSION_STEP_MS);
-      this.#extensionMs = Math.min(PERMIT_EXTENSION_MAX_MS, longerMs);
+      this.#extensionMs = Math.min(RATE_PERMIT_EXTENSION_MAX_MS, longerMs);
       const event = 'a queue runs below its rate limit, because its permits or writes are slow';
       if (extensionMs > 0) logger.warn(event, { group: this.#group, tookMs });
-    } else this.#extensionMs = tookMs > PERMIT_TTL_MS ? Math.min(this.#extensionMs, tookMs) : 0;
+    } else
+      this.#extensionMs = tookMs > RATE_PERMIT_TTL_MS ? Math.min(this.#extensionMs, tookMs) : 0;
     if (this.#newest.unused > 0) this.#pollSoon();
   }
 
@@ -124,17 +135,17 @@ export class QueueThrottle {
     };
     const { id, count, waitMs } = await poll(request).then(this.#answered, this.#failed);
     this.#roundTripsMs = [this.#roundTripsMs[1], Math.ceil(clock.monotonicMs() - polledMs)];
-    const permits = new PermitGrant(id, count, polledMs, request.extensionMs);
+    const permits = new RateLimitPermitGrant(id, count, polledMs, request.extensionMs);
     if (count > 0) this.#newest = permits;
     // A request that has arrived during the poll may use its permits, but is not turned away by it.
     for (const each of count > 0 ? this.#sortWaiting() : [])
       if (permits.unused > 0) each.attempt(permits);
     for (const each of line) each.attempt(permits);
-    const pauseMs = Math.min(waitMs, POLL_MIN_MS);
+    const pauseMs = Math.min(waitMs, PERMIT_POLL_MIN_MS);
     this.#earliestPollMs = clock.monotonicMs() + pauseMs;
     if (this.#hasDemandChanged) this.#after(pauseMs, () => void this.#poll());
     else if (line.length === 0) this.#after(IDLE_MS, this.#onIdle);
-    else this.#after(count > 0 ? POLL_MIN_MS : waitMs, () => void this.#poll());
+    else this.#after(count > 0 ? PERMIT_POLL_MIN_MS : waitMs, () => void this.#poll());
   }
 
   /** Drops the requests without jobs, and sorts the others: by priority, then by whose partitions have waited longest. */
@@ -143,7 +154,7 @@ export class QueueThrottle {
       const sinceMs = Math.min(...sharesWithJobs(applicant).map((share) => share.permittedMs));
       if (sinceMs < Infinity) return { applicant, sinceMs, rank: applicant.request.rank ?? 0 };
       this.#waitingRequests.delete(applicant);
-      applicant.attempt(new PermitGrant());
+      applicant.attempt(new RateLimitPermitGrant());
       return [];
     });
     places.sort((a, b) => a.rank - b.rank || a.sinceMs - b.sinceMs);
@@ -155,7 +166,8 @@ export class QueueThrottle {
     const wanted: number[] = [];
     const counted = new Map<ThrottledShare, number>();
     // One more than the bucket holds, so that the coordinator can tell that jobs remain.
-    let left = Math.floor(capacityOf(jobsPerMsOf(this.#deps.settingsOf(this.#group)))) + 1;
+    let left =
+      Math.floor(permitBucketCapacity(jobsPerMsOf(this.#deps.settingsOf(this.#group)))) + 1;
     for (const { request, shares } of line) {
       const { member, maxRecords, rank = 0 } = request;
       const most = Math.min(left, Math.max(1, maxRecords));
@@ -173,12 +185,12 @@ export class QueueThrottle {
     return Array.from(wanted, (_, rank) => wanted[rank] ?? 0);
   }
 
-  readonly #answered = (answer: PermitAnswer): PermitAnswer => {
+  readonly #answered = (answer: RateLimitPermitAnswer): RateLimitPermitAnswer => {
     this.#failures = 0;
     return answer;
   };
 
-  readonly #failed = (error: unknown): PermitAnswer => {
+  readonly #failed = (error: unknown): RateLimitPermitAnswer => {
     if (!(error instanceof ApiError)) throw error;
     const level = ++this.#failures % FAILURES_PER_WARNING === 0 ? 'warn' : 'debug';
     const fields = { group: this.#group, why: error.message };

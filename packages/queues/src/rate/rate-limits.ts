@@ -3,7 +3,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { ratePermitsRoute, pollRatePermits } from '@relevo/node/peers/permit-calls';
-import { PermitIssuer } from './permit-issuer.ts';
+import { RateLimitPermitIssuer } from './permit-issuer.ts';
 import type { PermitIssuerDeps } from './permit-issuer.ts';
 import { QueueThrottle } from './queue-throttle.ts';
 import type { QueueThrottleDeps } from './queue-throttle.ts';
@@ -13,12 +13,12 @@ interface QueueRateLimitsDeps extends PermitIssuerDeps, Omit<QueueThrottleDeps, 
 }
 
 export class QueueRateLimits {
-  readonly #issuer: PermitIssuer;
+  readonly #issuer: RateLimitPermitIssuer;
   readonly #deps: QueueThrottleDeps;
   readonly #throttles = new Map<string, QueueThrottle>();
 
   constructor(broker: BrokerId, deps: QueueRateLimitsDeps) {
-    this.#issuer = new PermitIssuer(deps);
+    this.#issuer = new RateLimitPermitIssuer(deps);
     const poll: QueueThrottleDeps['poll'] = async (fields) => {
       const request = { ...fields, broker };
       const { brokerId } = await deps.coordinators.locate(request.group);

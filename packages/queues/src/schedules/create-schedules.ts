@@ -2,11 +2,11 @@
 import { brokerId, uuid } from '@relevo/base/ids';
 import { JOBS_LEVEL } from '@relevo/controller/cluster/features';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
-import { checkAllowed, topicStateError } from '@relevo/controller/topics/topic-state';
+import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
 import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
 import type { ScheduleShardDeps } from '@relevo/coordination/schedules/schedule-shard';
-import type { NextTime } from '@relevo/coordination/schedules/stored-schedule';
+import type { NextTickTimeFunction } from '@relevo/coordination/schedules/stored-schedule';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
@@ -65,7 +65,8 @@ export function createSchedules(
 const rulesOf = ({ image, access }: Deps): ScheduleShardDeps => ({
   nextTime: rememberingLast(nextScheduledTime),
   isStored: (topicId) => image().storedTopics.has(uuid(topicId)),
-  checkChangeable: (topicId) => checkAllowed(image(), topicId, 'append', 'change its schedules'),
+  checkChangeable: (topicId) =>
+    checkTopicStateAllows(image(), topicId, 'append', 'change its schedules'),
   topicProblem: (topicId) =>
     image().topicsById.has(uuid(topicId))
       ? topicStateError(image(), topicId, 'append', 'run its schedules here')?.message
@@ -81,7 +82,7 @@ const rulesOf = ({ image, access }: Deps): ScheduleShardDeps => ({
 });
 
 /** Schedules that are due together mostly have the same cron expression, whose next time is slow to compute. */
-function rememberingLast(compute: NextTime): NextTime {
+function rememberingLast(compute: NextTickTimeFunction): NextTickTimeFunction {
   let last = { question: '', nextMs: 0 };
   return (timing, afterMs) => {
     const question = `${timing.everyMs} ${timing.timeZone} ${afterMs} ${timing.cron}`;

@@ -2,18 +2,22 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
-import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOBS_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
-import { lastNameOf } from '@relevo/controller/metadata/topic-image';
-import { mayManage } from '@relevo/coordination/schedules/schedule-calls';
+import { lastTopicNameOf } from '@relevo/controller/metadata/topic-image';
+import { mayManageSchedule } from '@relevo/coordination/schedules/schedule-calls';
 import type { ScheduleCaller } from '@relevo/coordination/schedules/schedule-calls';
-import { CATCH_UPS } from '@relevo/domain/schedules';
+import { SCHEDULE_CATCH_UP_POLICIES } from '@relevo/domain/schedules';
 import type { Schedule, Timing } from '@relevo/domain/schedules';
 import type { ScheduleCoordinatorCalls } from '@relevo/node/coordinators/schedule-peers';
 import type { AccessControl } from '@relevo/services/core/access';
 import { auditActorOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { PlainRecord } from '@relevo/services/relay/records';
@@ -52,12 +56,15 @@ export class ScheduleService {
       const message = `the name ${JSON.stringify(name.slice(0, 200))} is not valid: use 1 to 200 letters, digits and . _ : -, and begin with a letter or digit`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    const catchUp = CATCH_UPS.find((one) => one === (wanted.catchUp ?? 'latest'));
+    const catchUp = SCHEDULE_CATCH_UP_POLICIES.find((one) => one === (wanted.catchUp ?? 'latest'));
     if (catchUp === undefined)
-      throw new ApiError('INVALID_REQUEST', `catchUp must be one of ${CATCH_UPS.join(', ')}`);
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `catchUp must be one of ${SCHEDULE_CATCH_UP_POLICIES.join(', ')}`,
+      );
     const [timing, record] = [validateScheduleTiming(wanted), storedScheduleRecord(wanted)];
     await freshness.untilCurrent();
-    if (levelOf(image().features, METADATA_VERSION) < JOBS_LEVEL) {
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOBS_LEVEL) {
       const message = `schedules need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
@@ -73,7 +80,7 @@ export class ScheduleService {
     const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
     if (refusal !== undefined) throw refusal;
     const declaration = { topicId: topic.id, name, timing, catchUp, record };
-    const outcome = withRetries(this.#deps, () =>
+    const outcome = withFailoverRetries(this.#deps, () =>
       this.#deps.peers.declare({
         ...declaration,
         ...this.#managerOf(caller, topic.name),
@@ -91,15 +98,15 @@ export class ScheduleService {
   async list(caller: Caller, only: string): Promise<Schedule[]> {
     const { access, image } = this.#deps;
     const all = (await this.#isUsed())
-      ? await withRetries(this.#deps, () => this.#deps.peers.list())
+      ? await withFailoverRetries(this.#deps, () => this.#deps.peers.list())
       : [];
     const shown = all.flatMap(({ topicId, timing, owner, name, catchUp, nextMs, problem }) => {
       const stored = image().storedTopics.get(uuid(topicId));
-      const topic = stored && lastNameOf(stored);
+      const topic = stored && lastTopicNameOf(stored);
       if (topic === undefined || (only !== '' && topic !== only)) return [];
       // An owner who has lost all rights on the topic still sees the schedule, and so why it waits.
       const isVisible =
-        mayManage(this.#managerOf(caller, topic), owner) &&
+        mayManageSchedule(this.#managerOf(caller, topic), owner) &&
         (owner.user !== ANONYMOUS_NAME || access.allows(caller, 'describeTopic', 'topic', topic));
       return isVisible
         ? { topic, name, ...timing, catchUp, owner: owner.user, nextMs, problem }
@@ -115,9 +122,11 @@ export class ScheduleService {
     if (!manager.mayDeleteTopic) access.check(caller, 'removeSchedule', 'topic', topic);
     if (!NAME.test(name) || !(await this.#isUsed())) return false;
     const removals = [...image().storedTopics.values()]
-      .filter((one) => lastNameOf(one) === topic)
+      .filter((one) => lastTopicNameOf(one) === topic)
       .map(({ id }) =>
-        withRetries(this.#deps, () => this.#deps.peers.remove({ topicId: id, name, ...manager })),
+        withFailoverRetries(this.#deps, () =>
+          this.#deps.peers.remove({ topicId: id, name, ...manager }),
+        ),
       );
     const outcome = Promise.all(removals).then((removed) => removed.includes(true));
     return access.audited(caller, 'removeSchedule', { topic, name }, outcome);

@@ -1,7 +1,7 @@
 /** The record that a schedule writes. It is stored as JSON, with its bytes in base64. */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { TICK_HEADERS } from '@relevo/domain/schedules';
+import { SCHEDULE_TICK_HEADERS } from '@relevo/domain/schedules';
 import type { PlainRecord } from '@relevo/services/relay/records';
 import { toBase64, fromBase64 } from '@relevo/services/security/passwords';
 
@@ -22,7 +22,9 @@ export function storedScheduleRecord({ key, value, headers = [] }: PlainRecord):
     const message = `a schedule's record can have ${RECORD_BYTES_MAX} bytes and ${HEADERS_MAX} headers, not ${bytes} and ${headers.length}`;
     throw new ApiError('MESSAGE_TOO_LARGE', message);
   }
-  const reserved = headers.find((one) => Object.values<string>(TICK_HEADERS).includes(one.key));
+  const reserved = headers.find((one) =>
+    Object.values<string>(SCHEDULE_TICK_HEADERS).includes(one.key),
+  );
   if (reserved !== undefined)
     throw new ApiError(
       'INVALID_REQUEST',
@@ -47,8 +49,8 @@ export function scheduleTickRecord(
     value: bytesOf(value),
     headers: [
       ...headers.map((one) => ({ key: one.key, value: bytesOf(one.value) })),
-      { key: TICK_HEADERS.schedule, value: utf8Encode(schedule) },
-      { key: TICK_HEADERS.time, value: utf8Encode(String(plannedMs)) },
+      { key: SCHEDULE_TICK_HEADERS.schedule, value: utf8Encode(schedule) },
+      { key: SCHEDULE_TICK_HEADERS.time, value: utf8Encode(String(plannedMs)) },
     ],
   };
 }
@@ -60,7 +62,10 @@ export function isScheduleTick(
 ): boolean {
   const has = (name: string, text: string): boolean =>
     headers.some(({ key, value }) => key === name && value && utf8Decode(value) === text);
-  return has(TICK_HEADERS.schedule, schedule) && has(TICK_HEADERS.time, String(plannedMs));
+  return (
+    has(SCHEDULE_TICK_HEADERS.schedule, schedule) &&
+    has(SCHEDULE_TICK_HEADERS.time, String(plannedMs))
+  );
 }
 
 const bytesOf = (text: string | undefined): Uint8Array | undefined =>

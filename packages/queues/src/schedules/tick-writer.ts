@@ -22,13 +22,13 @@ import type {
   ScheduleCalls,
   ScheduleNotice,
 } from '@relevo/coordination/schedules/schedule-calls';
-import { keyOf } from '@relevo/coordination/schedules/stored-schedule';
+import { scheduleKeyOf } from '@relevo/coordination/schedules/stored-schedule';
 import type {
   MissedTicks,
   PendingTick,
   ScheduleId,
 } from '@relevo/coordination/schedules/stored-schedule';
-import { WAITS_FOR_CLOCK_PROBLEM } from '@relevo/domain/schedules';
+import { SCHEDULE_AHEAD_OF_CLOCK_PROBLEM } from '@relevo/domain/schedules';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
@@ -104,7 +104,7 @@ export class ScheduleTickWriter {
       topic: image().topicsById.get(uuid(topicId))?.name,
       schedule: name,
       waitMs: Math.round(untilMs - clock.wallMs()),
-      why: WAITS_FOR_CLOCK_PROBLEM,
+      why: SCHEDULE_AHEAD_OF_CLOCK_PROBLEM,
     });
   }
 
@@ -165,7 +165,7 @@ export class ScheduleTickWriter {
     };
     await keyedSends.send(callerFromIdentity(schedule.owner), {
       topic: topic.name,
-      key: `${keyOf(schedule)}/${plannedMs}`,
+      key: `${scheduleKeyOf(schedule)}/${plannedMs}`,
       // The timestamp is that of this attempt, or retention could delete a late tick at once.
       records: [{ ...record, timestampMs: clock.wallMs() }],
       details: { partition, headers: [] },

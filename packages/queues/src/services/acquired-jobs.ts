@@ -11,7 +11,7 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { receiveLimitAdvice } from '@relevo/services/core/request-limits';
-import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { recordAtCursor } from '@relevo/services/relay/decoded-batches';
 import { JOB_MESSAGE_TARGET_BYTES } from './queue-stream.ts';
 
@@ -77,7 +77,7 @@ export async function decodeJobs(
           partition,
           leaderEpoch: header.partitionLeaderEpoch,
         });
-        const size = maxEncodedSize(record);
+        const size = maxEncodedRecordBytes(record);
         if (size > JOB_BYTES_MAX) {
           const reason = `the job has about ${size} bytes uncompressed, but workers can get at most ${JOB_BYTES_MAX}`;
           return stop({ type: 'reject', reason });

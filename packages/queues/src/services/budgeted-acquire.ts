@@ -3,7 +3,11 @@
  * they are acquired. Jobs that do not fit are given back, so that they hold neither memory nor
  * locks, and are acquired again when there is room.
  */
-import type { AcquireOutcome, AcquireRequest, WithCaller } from '@relevo/node/peers/calls/queues';
+import type {
+  ShareAcquireOutcome,
+  ShareAcquireRequest,
+  WithCaller,
+} from '@relevo/node/peers/calls/queues';
 import type { MemoryReservation, MemoryPool } from '@relevo/services/core/memory-pool';
 import { releaseUndelivered } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
@@ -22,8 +26,8 @@ export function acquireWithinMemoryBudget(
     readonly pool: MemoryPool;
     readonly reservation: MemoryReservation;
   },
-  request: WithCaller<AcquireRequest>,
-  done: (outcome: AcquireOutcome) => void,
+  request: WithCaller<ShareAcquireRequest>,
+  done: (outcome: ShareAcquireOutcome) => void,
 ): () => void {
   let isCancelled = false;
   let isWaiting = false;
@@ -55,7 +59,7 @@ export function acquireWithinMemoryBudget(
   };
 }
 
-const bytesOf = ({ partitions }: AcquireOutcome): number =>
+const bytesOf = ({ partitions }: ShareAcquireOutcome): number =>
   partitions.reduce(
     (sum, part) => sum + (part.kind === 'acquired' ? (part.plainBytes ?? part.batches.length) : 0),
     0,

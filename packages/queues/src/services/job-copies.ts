@@ -9,12 +9,16 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { CopyLink } from '@relevo/client-core/work/job-copy';
-import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOB_NAMES_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
 import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import { leaderOf } from '../shares/partition-leaders.ts';
@@ -36,7 +40,7 @@ export class JobCopies {
 
   /** Whether all brokers know links and list jobs by state, as far as this broker knows. */
   get areSupported(): boolean {
-    return levelOf(this.#deps.image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    return finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
   }
 
   /** Returns the status of the job's newest copy, or of the job itself if it has none. */
@@ -97,7 +101,8 @@ export class JobCopies {
     }
     if (fetched?.kind !== 'records' || fetched.batches.length === 0) return 'open';
     const header = readBatchHeader(fetched.batches);
-    const isGone = header.baseOffset > offset || new BatchFilter(fetched.aborted).isAborted(header);
+    const isGone =
+      header.baseOffset > offset || new ReadBatchFilter(fetched.aborted).isAborted(header);
     return isGone ? undefined : 'committed';
   }
 }

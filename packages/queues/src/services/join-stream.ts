@@ -5,11 +5,11 @@
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { alignDelayToSecond } from '@relevo/base/sleep';
-import { boundedReport } from '@relevo/domain/reader-report';
+import { boundedHealthReport } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { WorkerPriorities } from './worker-priorities.ts';
 import { QueueMember } from './queue-member.ts';
-import type { Subscription } from './queue-member.ts';
+import type { QueueMemberSubscription } from './queue-member.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 
 /** The answer to a join is repeated this often, so that the worker notices a frozen broker. */
@@ -19,7 +19,7 @@ const REPEATS_PER_SESSION = 5;
 const PATIENT_REPEAT_MS_MAX = 10_000;
 
 export interface WorkerJoinRequest {
-  readonly subscription: Subscription | undefined;
+  readonly subscription: QueueMemberSubscription | undefined;
   readonly memberId: string;
   readonly report?: ReaderReport | undefined;
   readonly isPatient?: boolean;
@@ -54,7 +54,7 @@ export class WorkerJoinStream implements QueueStream<WorkerJoinRequest> {
 
   onMessage({ subscription, memberId, report, isPatient = false }: WorkerJoinRequest): void {
     if (this.#member !== undefined && subscription === undefined && report !== undefined) {
-      this.#member.report = boundedReport(report);
+      this.#member.report = boundedHealthReport(report);
       return;
     }
     if (subscription === undefined || this.#member !== undefined) {

@@ -24,7 +24,7 @@ interface Call {
   wake(lockMs: number): unknown;
 }
 
-export class LockHolders {
+export class JobLockHolders {
   readonly graceMs: number;
   readonly #deps: WorkerDeps;
   readonly #connected = new Map<string, Call>();

@@ -15,16 +15,16 @@ import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   AcknowledgeRequest,
-  AcquireOutcome,
-  AcquireRequest,
+  ShareAcquireOutcome,
+  ShareAcquireRequest,
   WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
 import {
-  PROXY_ACKNOWLEDGE,
-  PROXY_ACQUIRE,
-  PROXY_CANCEL_ACQUIRE,
-  PROXY_RELEASE_ALL,
+  PROXY_SHARE_ACKNOWLEDGE_CALL,
+  PROXY_SHARE_ACQUIRE_CALL,
+  PROXY_SHARE_CANCEL_ACQUIRE_CALL,
+  PROXY_SHARE_RELEASE_ALL_CALL,
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
@@ -34,7 +34,7 @@ import type { ShareSource } from './share-source.ts';
 
 /** How long a leader may take to answer, beyond the request's `maxWaitMs`. */
 const ANSWER_MS = 10_000;
-const NOTHING: AcquireOutcome = { partitions: [], lockDurationMs: 0 };
+const NOTHING: ShareAcquireOutcome = { partitions: [], lockDurationMs: 0 };
 
 export interface ProxiedShareSourceDeps {
   readonly nodeId: BrokerId;
@@ -53,7 +53,7 @@ interface Search {
    * that still wait for records at partition leaders.
    */
   readonly id: string;
-  readonly request: WithCaller<AcquireRequest>;
+  readonly request: WithCaller<ShareAcquireRequest>;
   /** The leaders that have not answered. */
   readonly asked: Set<BrokerId>;
   isOver: boolean;
@@ -63,7 +63,7 @@ type Led = readonly [leader: BrokerId, partitions: readonly PartitionAddress[]];
 
 export class ProxiedShareSource implements ShareSource {
   readonly #deps: ProxiedShareSourceDeps;
-  readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, AcquireOutcome>;
+  readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, ShareAcquireOutcome>;
   readonly #cancel: BrokerCall<string, void>;
   readonly #acknowledge: BrokerCall<WithCaller<AcknowledgeRequest>, Refusal | undefined>;
   readonly #release: BrokerCall<WithCaller<ShareMember>, void>;
@@ -75,7 +75,7 @@ export class ProxiedShareSource implements ShareSource {
     // Functions that cancel the proxied share fetches waiting at this leader, by request id. Each
     // proxied share session has at most one.
     const cancels = new Map<string, () => void>();
-    this.#acquire = calls.define(PROXY_ACQUIRE, ({ id, request }) => {
+    this.#acquire = calls.define(PROXY_SHARE_ACQUIRE_CALL, ({ id, request }) => {
       const pool = deps.fetchBudget.responses;
       const reservation = pool.reservation();
       // Reserve memory only for fetches from other brokers. A local share fetch has already
@@ -84,28 +84,30 @@ export class ProxiedShareSource implements ShareSource {
         id.startsWith(`${deps.nodeId}:`)
           ? shares.acquire(...call)
           : acquireWithinMemoryBudget({ source: shares, pool, reservation }, ...call);
-      return new Promise<AcquireOutcome>((resolve) =>
+      return new Promise<ShareAcquireOutcome>((resolve) =>
         cancels.set(id, acquire(request, resolve)),
       ).finally(() => {
         cancels.delete(id);
         if (reservation.bytes > 0) deps.timers.soon(() => reservation.release());
       });
     });
-    this.#cancel = calls.define(PROXY_CANCEL_ACQUIRE, async (id) => cancels.get(id)?.());
+    this.#cancel = calls.define(PROXY_SHARE_CANCEL_ACQUIRE_CALL, async (id) => cancels.get(id)?.());
     this.#acknowledge = calls.define(
-      PROXY_ACKNOWLEDGE,
+      PROXY_SHARE_ACKNOWLEDGE_CALL,
       (request) => new Promise((resolve) => shares.acknowledge(request, resolve)),
     );
-    this.#release = calls.define(PROXY_RELEASE_ALL, async (member) => shares.releaseAll(member));
+    this.#release = calls.define(PROXY_SHARE_RELEASE_ALL_CALL, async (member) =>
+      shares.releaseAll(member),
+    );
   }
 
   acquire(
-    request: WithCaller<AcquireRequest>,
-    done: (outcome: AcquireOutcome) => void,
+    request: WithCaller<ShareAcquireRequest>,
+    done: (outcome: ShareAcquireOutcome) => void,
   ): () => void {
     const id = `${this.#deps.nodeId}:${++this.#searches}`;
     const search: Search = { id, request, asked: new Set(), isOver: false };
-    const end = (outcome: AcquireOutcome): void => {
+    const end = (outcome: ShareAcquireOutcome): void => {
       if (search.isOver) {
         releaseUndelivered(this, request, outcome.partitions);
         return;
@@ -138,11 +140,11 @@ export class ProxiedShareSource implements ShareSource {
    * Asks the partition leaders for records one by one, without waiting. If none has any, long-polls
    * all of them at once. The result is passed to `end`, which must ignore all but its first call.
    */
-  async #search(search: Search, end: (outcome: AcquireOutcome) => void): Promise<void> {
+  async #search(search: Search, end: (outcome: ShareAcquireOutcome) => void): Promise<void> {
     const leaders = this.#leadersOf(search.request);
     const { maxWaitMs } = search.request;
     if (leaders.length > 1) {
-      const refused: AcquireOutcome['partitions'][] = [];
+      const refused: ShareAcquireOutcome['partitions'][] = [];
       for (const led of leaders) {
         const outcome = await this.#ask(search, led, 0);
         if (search.isOver || outcome.partitions.some(({ kind }) => kind === 'acquired'))
@@ -160,7 +162,7 @@ export class ProxiedShareSource implements ShareSource {
     { id, request, asked }: Search,
     [leader, led]: Led,
     maxWaitMs: number,
-  ): Promise<AcquireOutcome> {
+  ): Promise<ShareAcquireOutcome> {
     const part = { ...request, partitions: [led], maxWaitMs };
     asked.add(leader);
     try {
@@ -178,7 +180,7 @@ export class ProxiedShareSource implements ShareSource {
    * Groups the request's partitions by leader. A random leader comes first, so that the backlog of
    * one does not starve the others.
    */
-  #leadersOf({ partitions }: AcquireRequest): Led[] {
+  #leadersOf({ partitions }: ShareAcquireRequest): Led[] {
     const byLeader = new Map<BrokerId, PartitionAddress[]>();
     for (const at of partitions.flat()) {
       const leader = this.#leaderOf(at);

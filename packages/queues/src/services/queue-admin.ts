@@ -14,13 +14,13 @@ import type { DescribedGroupSetting } from '@relevo/controller/settings/group-co
 import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
-import { FINISHED_STATES, LISTED_STATES } from '@relevo/domain/queue-headers';
+import { FINISHED_STATES, LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import { withoutUnauthorizedTopics } from '@relevo/domain/reader-report';
-import { OffsetResetPlanner, checkResetPlans } from '@relevo/groups/reset-planner';
+import { OffsetResetPlanner, checkOffsetResetPlans } from '@relevo/groups/reset-planner';
 import type {
   NamedTopicPartitions,
   OffsetReset,
-  ResetPartition,
+  PartitionOffsetResetPlan,
   OffsetResetPlannerDeps,
 } from '@relevo/groups/reset-planner';
 import { retryWhile } from '@relevo/node/coordinators/retries';
@@ -29,20 +29,23 @@ import type { PeekedJob, SharePartitionDescription } from '@relevo/node/peers/ca
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { checkCount, distinct } from '@relevo/services/core/request-limits';
+import {
+  checkRequestEntryCount,
+  distinctRequestEntries,
+} from '@relevo/services/core/request-limits';
 import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
 import { ignoreApiError } from '../shares/share-admin.ts';
 import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
-import type { ShareStart } from '../shares/share-io.ts';
+import type { SharePartitionStartOffset } from '../shares/share-io.ts';
 import { deadLetterOwner } from '@relevo/services/core/owners';
 import { JobCopies } from './job-copies.ts';
 import type { JobCopiesDeps } from './job-copies.ts';
 import {
   authorizeDeadLetters,
   checkNoDeadLetterLoop,
-  checkReadable,
+  checkQueueCanReadPartition,
   deadLetterTopicIn,
-  unreadableReason,
+  whyQueueCannotRead,
 } from './queue-checks.ts';
 import { storeQueueDefaults } from './queue-member.ts';
 import type { QueueSettings } from './queue-settings.ts';
@@ -87,22 +90,22 @@ export interface QueueDescription extends ShareGroupDescription {
 /**
  * The outcome for one topic of a request. `topicId` is missing if the topic is unknown or refused.
  */
-export interface TopicOutcome {
+export interface QueueTopicOutcome {
   readonly topic: string;
   readonly topicId?: string;
   readonly refusal?: Refusal;
 }
 
-export interface TopicOffsets extends TopicOutcome {
+export interface QueueTopicOffsets extends QueueTopicOutcome {
   readonly partitions: readonly Pick<QueuePartition, 'partition' | keyof typeof NO_STATE>[];
 }
 
 export interface TopicStartOffsets {
   readonly topic: string;
-  readonly partitions: readonly Omit<ShareStart, 'topicId'>[];
+  readonly partitions: readonly Omit<SharePartitionStartOffset, 'topicId'>[];
 }
 
-export interface StartOffsetOutcomes extends TopicOutcome {
+export interface StartOffsetOutcomes extends QueueTopicOutcome {
   readonly partitions: readonly { partition: number; refusal: Refusal | undefined }[];
 }
 
@@ -214,7 +217,7 @@ export class QueueAdmin {
     caller: Caller,
     group: string,
     topics?: readonly NamedTopicPartitions[],
-  ): Promise<readonly TopicOffsets[]> {
+  ): Promise<readonly QueueTopicOffsets[]> {
     this.#access.check(caller, 'describeGroup', 'group', group);
     const all = await this.#visibleOffsets(caller, group);
     const byName = new Map(all.map((one) => [partitionName(one.topic, one.partition), one]));
@@ -237,9 +240,12 @@ export class QueueAdmin {
   ): Promise<readonly PeekedJob[]> {
     const { group, limit, fromOffset: from = 0 } = request;
     checkLimit(limit);
-    const state = LISTED_STATES.find((one) => one === request.state);
+    const state = LISTABLE_JOB_STATES.find((one) => one === request.state);
     if (request.state && state === undefined)
-      throw new ApiError('INVALID_REQUEST', `the state must be one of ${LISTED_STATES.join(', ')}`);
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `the state must be one of ${LISTABLE_JOB_STATES.join(', ')}`,
+      );
     const at = await this.#peekAt(caller, request);
     if (from > 0 || FINISHED_STATES.some((one) => one === state))
       await this.#checkCopiesLevel('this list of jobs');
@@ -333,7 +339,7 @@ export class QueueAdmin {
    * reset changes nothing and fails if one offset cannot be determined. A preview reports errors
    * per partition, and also works while the group has members.
    */
-  async reset(caller: Caller, reset: OffsetReset): Promise<readonly ResetPartition[]> {
+  async reset(caller: Caller, reset: OffsetReset): Promise<readonly PartitionOffsetResetPlan[]> {
     const { group, topics, to, execute } = reset;
     this.#access.check(caller, 'commitOffsets', 'group', group);
     const present = await this.#visibleOffsets(caller, group);
@@ -345,9 +351,9 @@ export class QueueAdmin {
     const offsets = present.map((one) => ({ ...one, offset: one.startOffset }));
     const plans = await this.#planner.plan(reset, offsets);
     if (!execute) return plans;
-    checkResetPlans(plans);
+    checkOffsetResetPlans(plans);
     const starts = plans.map(({ topic, partition, after: startOffset }) => {
-      const topicId = checkReadable(this.#deps, caller, topic, partition);
+      const topicId = checkQueueCanReadPartition(this.#deps, caller, topic, partition);
       return { topicId, partition, startOffset };
     });
     await this.#access.audited(caller, 'resetOffsets', reset, this.#start(group, starts));
@@ -365,15 +371,15 @@ export class QueueAdmin {
   ): Promise<readonly StartOffsetOutcomes[]> {
     this.#access.check(caller, 'commitOffsets', 'group', group);
     const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
-    checkCount('partitions', count);
-    const starts: ShareStart[] = [];
+    checkRequestEntryCount('partitions', count);
+    const starts: SharePartitionStartOffset[] = [];
     const outcomes = topics.map(({ topic, partitions: wanted }) => {
       const found = this.#find(caller, 'commitOffsets', topic);
       const { topicId = '' } = found;
       const partitions = wanted.map(({ partition, startOffset }) => {
         const refusal =
           found.refusal ??
-          unreadableReason(this.#deps.image(), topic, partition) ??
+          whyQueueCannotRead(this.#deps.image(), topic, partition) ??
           whyNoOffset(startOffset);
         if (refusal === undefined) starts.push({ topicId, partition, startOffset });
         return { partition, refusal };
@@ -397,9 +403,11 @@ export class QueueAdmin {
     caller: Caller,
     group: string,
     topics: readonly string[],
-  ): Promise<readonly TopicOutcome[]> {
+  ): Promise<readonly QueueTopicOutcome[]> {
     this.#access.check(caller, 'deleteGroup', 'group', group);
-    const found = distinct('topics', topics).map((name) => this.#find(caller, 'deleteGroup', name));
+    const found = distinctRequestEntries('topics', topics).map((name) =>
+      this.#find(caller, 'deleteGroup', name),
+    );
     const topicIds = found.flatMap(({ topicId }) => topicId ?? []);
     await this.#whileEmpty(group, [], async (exists) => {
       if (!exists) throw unknownGroup(group);
@@ -488,7 +496,7 @@ export class QueueAdmin {
     caller: Caller,
     operation: 'describeGroup' | 'commitOffsets' | 'deleteGroup',
     topic: string,
-  ): TopicOutcome {
+  ): QueueTopicOutcome {
     const refusal = this.#access.refusal(caller, operation, 'topic', topic);
     if (refusal !== undefined) return { topic, refusal };
     const known = this.#deps.image().topicsByName.get(topic);
@@ -522,7 +530,7 @@ export class QueueAdmin {
       await freshness.untilCurrent();
     checkShareGroupsLevel(image());
     checkGroupId(group);
-    return { topicId: checkReadable(this.#deps, caller, topic, partition), partition };
+    return { topicId: checkQueueCanReadPartition(this.#deps, caller, topic, partition), partition };
   }
 
   async #visibleOffsets(caller: Caller, group: string): Promise<readonly QueuePartition[]> {
@@ -549,7 +557,7 @@ export class QueueAdmin {
     );
   }
 
-  async #start(group: string, starts: readonly ShareStart[]): Promise<void> {
+  async #start(group: string, starts: readonly SharePartitionStartOffset[]): Promise<void> {
     const topicIds = [...new Set(starts.map(({ topicId }) => topicId))];
     await this.#whileEmpty(group, topicIds, async () => {
       if (starts.length > 0) await this.#deps.shares.reset(group, starts);

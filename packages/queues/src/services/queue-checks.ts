@@ -6,7 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import { DEAD_LETTER_SETTING } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkNameLength } from '@relevo/controller/topics/topic-names';
+import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { Refusal } from '@relevo/replicas/partition-io';
 import {
   existingTopic,
@@ -16,24 +16,24 @@ import {
 import type { Caller } from '@relevo/services/core/caller';
 
 /** Throws an ApiError unless a share group can read the partition. Returns the topic's id. */
-export function checkReadable(
+export function checkQueueCanReadPartition(
   deps: TopicLookupDeps,
   caller: Caller,
   topic: string,
   partition = 0,
 ): Uuid {
-  checkNameLength(topic);
+  checkTopicNameLength(topic);
   const { id } = existingTopic(deps, caller, topic);
-  const refusal = unreadableReason(deps.image(), topic, partition);
+  const refusal = whyQueueCannotRead(deps.image(), topic, partition);
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
   return id;
 }
 
 /**
- * Returns why a queue cannot read the partition, or undefined if it can. Unlike `checkReadable`, it
+ * Returns why a queue cannot read the partition, or undefined if it can. Unlike `checkQueueCanReadPartition`, it
  * does not search for similar topic names, so it suits thousands of entries.
  */
-export function unreadableReason(
+export function whyQueueCannotRead(
   image: ClusterImage,
   topic: string,
   partition = 0,

@@ -16,7 +16,7 @@ import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
   authorizeDeadLetters,
   checkNoDeadLetterLoop,
-  checkReadable,
+  checkQueueCanReadPartition,
   deadLetterTopicIn,
 } from './queue-checks.ts';
 import type { QueueCall, WorkerDeps } from './queue-stream.ts';
@@ -27,7 +27,7 @@ const LEAVE_EPOCH = -1;
 const JOIN_TIMEOUT_MS = 10_000;
 const ISOLATION = 'share.isolation.level';
 
-export interface Subscription {
+export interface QueueMemberSubscription {
   readonly group: string;
   readonly topics: readonly string[];
   /** If true, a topic is served only while the topics before it in `topics` have no jobs. */
@@ -43,7 +43,7 @@ export class QueueMember {
   /** What the worker has last said about its progress. Each heartbeat passes it on. */
   report: ReaderReport | undefined;
   readonly #call: Call;
-  readonly #subscription: Subscription;
+  readonly #subscription: QueueMemberSubscription;
   readonly #memberId: string;
   readonly #deps: WorkerDeps;
   #epoch = JOIN_EPOCH;
@@ -57,7 +57,12 @@ export class QueueMember {
   #leaving: Promise<void> | undefined;
   #reportedSettings: ShareSettings | undefined;
 
-  constructor(call: Call, subscription: Subscription, memberId: string, deps: WorkerDeps) {
+  constructor(
+    call: Call,
+    subscription: QueueMemberSubscription,
+    memberId: string,
+    deps: WorkerDeps,
+  ) {
     this.#call = call;
     this.#subscription = subscription;
     this.#memberId = memberId;
@@ -136,9 +141,9 @@ export class QueueMember {
     admit(this.#subscription);
     if (settings.size > 0) access.check(caller, 'alterSettings', 'group', group);
     authorizeDeadLetters(access, caller, settings);
-    for (const topic of topics) checkReadable(this.#deps, caller, topic);
+    for (const topic of topics) checkQueueCanReadPartition(this.#deps, caller, topic);
     if (deadLetterTopicIn(settings) === '') return;
-    checkReadable(this.#deps, caller, deadLetterTopicIn(settings));
+    checkQueueCanReadPartition(this.#deps, caller, deadLetterTopicIn(settings));
     checkNoDeadLetterLoop(settings, topics);
   }
 

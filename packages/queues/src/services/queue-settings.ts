@@ -12,13 +12,13 @@ import type {
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
-import { shareDefaultsOf } from '@relevo/node/config/share-group-config';
+import { shareGroupDefaultsOf } from '@relevo/node/config/share-group-config';
 import type { ShareGroupConfig } from '@relevo/node/config/share-group-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
-import { REQUEST_SETTINGS_MAX, checkCount } from '@relevo/services/core/request-limits';
+import { REQUEST_SETTINGS_MAX, checkRequestEntryCount } from '@relevo/services/core/request-limits';
 
 export interface QueueSettingsDeps {
   readonly image: () => ClusterImage;
@@ -45,7 +45,7 @@ export class QueueSettings {
   readonly #defaults: ShareSettings;
 
   constructor(config: ShareGroupConfig, deps: QueueSettingsDeps) {
-    this.#defaults = shareDefaultsOf(config);
+    this.#defaults = shareGroupDefaultsOf(config);
     this.#deps = deps;
   }
 
@@ -82,7 +82,7 @@ export class QueueSettings {
     await freshness.untilCurrent();
     const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
     const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
-    checkCount('settings', set.size + reset.length, REQUEST_SETTINGS_MAX);
+    checkRequestEntryCount('settings', set.size + reset.length, REQUEST_SETTINGS_MAX);
     const change = { group, set, unset: reset, onlyIfUnset, owner };
     const { records } = decideAlterGroupConfig(image(), change);
     if (wanted.validateOnly === true || (records.length === 0 && operator === undefined)) return;

@@ -8,10 +8,10 @@ import type {
   JobOutcome,
 } from '@relevo/client-core/work/leader-messages';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkNameLength } from '@relevo/controller/topics/topic-names';
+import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import {
-  DELAY_MAX_MS,
+  JOB_DELAY_MAX_MS,
   JOB_ERROR_LENGTH_MAX,
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/domain/queue-headers';
@@ -86,7 +86,7 @@ export function authorizeWorker(
     throw new ApiError('INVALID_REQUEST', message);
   }
   for (const topic of topics) {
-    checkNameLength(topic);
+    checkTopicNameLength(topic);
     access.check(caller, 'takeJobs', 'topic', topic);
   }
 }
@@ -134,10 +134,10 @@ export const jobOutcomeOf = (id: number, refusal: Refusal | undefined): JobOutco
 const invalid = (message: string): Refusal => ({ code: 'INVALID_REQUEST', message });
 
 const tooLong = (delayMs = 0): Refusal | undefined =>
-  delayMs <= DELAY_MAX_MS
+  delayMs <= JOB_DELAY_MAX_MS
     ? undefined
     : invalid(
-        `a delay of ${delayMs} ms is too long: at most ${DELAY_MAX_MS} ms (30 days) are allowed`,
+        `a delay of ${delayMs} ms is too long: at most ${JOB_DELAY_MAX_MS} ms (30 days) are allowed`,
       );
 
 const tooLarge = (what: string, bytes: Uint8Array | undefined): Refusal | undefined =>

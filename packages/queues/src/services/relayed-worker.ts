@@ -1,13 +1,13 @@
 /**
  * Lets a client take queue jobs through any broker, which acts as a worker on its behalf. The
- * broker runs the SDK's `WorkSession`, with a stream to each leader. It fetches only as many jobs
+ * broker runs the SDK's `QueueWorkerSession`, with a stream to each leader. It fetches only as many jobs
  * as the client has asked for (credit-based flow control).
  */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
-import { GIVE_BACK_ACTION, WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK_JOB_ACTION, WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
 import type { HeldJob, AcknowledgementCallback } from '@relevo/client-core/work/held-job';
 import type {
   ReceivedJobAction,
@@ -16,11 +16,11 @@ import type {
   LeaderWorkRequest,
   ReceivedWorkResponse,
 } from '@relevo/client-core/work/leader-messages';
-import { WorkSession } from '@relevo/client-core/work/work-session';
+import { QueueWorkerSession } from '@relevo/client-core/work/work-session';
 import type {
   PartitionLeader,
   WorkSessionDeps,
-  WorkSessionOptions,
+  QueueWorkerSessionOptions,
 } from '@relevo/client-core/work/work-session';
 import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
 import { QUEUE_WORKER_STREAM } from '@relevo/node/peers/calls/queues';
@@ -28,10 +28,10 @@ import { legacyWorkerRelay } from '@relevo/node/peers/legacy-worker-relay';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { maxEncodedRecordBytes } from '@relevo/services/relay/consumed-messages';
 import { QueueMember } from './queue-member.ts';
-import type { Subscription } from './queue-member.ts';
+import type { QueueMemberSubscription } from './queue-member.ts';
 import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
 import type { QueueCall, QueueStream, WorkerDeps } from './queue-stream.ts';
 import type { WorkerStreams } from './worker-streams.ts';
@@ -46,7 +46,7 @@ const ROOM_KEPT_MS = 1_000;
 
 export interface WorkRequest {
   /** The queue and topics to work on. It is set in the first message, and only there. */
-  readonly subscribe: Subscription | undefined;
+  readonly subscribe: QueueMemberSubscription | undefined;
   /** The broker may send this many more jobs. */
   readonly credit: number;
   readonly acknowledgements: readonly JobAcknowledgement[];
@@ -106,7 +106,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #deps: RelayDeps;
   /** The jobs that the caller holds, by their ids. */
   readonly #jobs = new Map<number, HeldJob>();
-  /** Maps the addresses of partition leaders, which `WorkSession` uses, back to broker ids. */
+  /** Maps the addresses of partition leaders, which `QueueWorkerSession` uses, back to broker ids. */
   readonly #leaders = new Map<string, BrokerId>();
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
@@ -115,7 +115,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   #lacksMemory = false;
   #lastJobBytes = Infinity;
   #member: QueueMember | undefined;
-  #session: WorkSession | undefined;
+  #session: QueueWorkerSession | undefined;
   #warnings: readonly string[] = [];
   #credit = 0;
   #nextId = 1;
@@ -137,7 +137,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
         'send `subscribe` in the first message, and only there',
       );
     }
-    checkCount('acknowledgements', acknowledgements.length, WORKER_JOBS_MAX);
+    checkRequestEntryCount('acknowledgements', acknowledgements.length, WORKER_JOBS_MAX);
     if (subscribe !== undefined) this.#join(subscribe).catch(this.#call.fail);
     for (const acknowledgement of acknowledgements) this.#acknowledge(acknowledgement);
     this.#credit += credit;
@@ -173,7 +173,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     void this.#member?.leave();
   }
 
-  async #join(subscription: Subscription): Promise<void> {
+  async #join(subscription: QueueMemberSubscription): Promise<void> {
     const { group, topics, clientId, prioritized: isPrioritized } = subscription;
     const name = clientId.replaceAll(/[^\w.-]/g, '').slice(0, CLIENT_ID_LENGTH) || 'worker';
     const memberId = `${name}-${uuidFromBytes(this.#deps.random.bytes(16))}`;
@@ -183,7 +183,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     this.#start({ group, memberId, topics, isPrioritized, metadataIndex });
   }
 
-  #start(options: WorkSessionOptions): void {
+  #start(options: QueueWorkerSessionOptions): void {
     const { caller } = this.#call;
     const deps: WorkSessionDeps = {
       ...this.#deps,
@@ -192,7 +192,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
       open: (address, events) =>
         this.#deps.openAt(this.#leaders.get(address) ?? NO_BROKER, caller, events),
     };
-    this.#session = new WorkSession(options, deps, {
+    this.#session = new QueueWorkerSession(options, deps, {
       demand: () => ({ free: Math.min(this.#free, this.#jobsWithRoom), prefetch: 0 }),
       onHeard: () => this.#flush(),
       onFailed: this.#call.fail,
@@ -286,11 +286,11 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     for (let bytes = 0; this.#free > 0 && bytes < JOB_MESSAGE_TARGET_BYTES;) {
       const job = this.#session?.take();
       if (job === undefined) break;
-      const size = maxEncodedSize(job.record);
+      const size = maxEncodedRecordBytes(job.record);
       bytes += size;
       this.#lastJobBytes = size;
       if (!this.#reservation.trySet(bytes)) {
-        job.origin.acknowledge(job, GIVE_BACK_ACTION);
+        job.origin.acknowledge(job, GIVE_BACK_JOB_ACTION);
         void this.#awaitMemory(size);
         break;
       }

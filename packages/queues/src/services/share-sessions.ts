@@ -13,15 +13,18 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
-import { checkGroupId, checkLength } from '@relevo/coordination/groups/heartbeat-checks';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
+import {
+  checkGroupId,
+  checkGroupIdentifierLength,
+} from '@relevo/coordination/groups/heartbeat-checks';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
 import { checkShareGroupsSupported } from '@relevo/node/coordinators/share-level';
 import type { ShareGroupSupportDeps } from '@relevo/node/coordinators/share-level';
 import type {
-  AcquireOutcome,
-  AcquireRefusal,
-  AcquireRequest,
+  ShareAcquireOutcome,
+  ShareAcquireRefusal,
+  ShareAcquireRequest,
   WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
@@ -31,7 +34,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '@relevo/services/core/fetch-request-handler';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import { REQUEST_ENTRIES_MAX, checkCount } from '@relevo/services/core/request-limits';
+import { REQUEST_ENTRIES_MAX, checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
 import type { QueueSettings } from './queue-settings.ts';
@@ -69,7 +72,7 @@ export interface ShareRequest extends ShareMember {
   readonly partitions: readonly SharePartition[];
 }
 
-export interface ShareFetch extends ShareRequest, Omit<AcquireRequest, 'partitions'> {
+export interface ShareFetch extends ShareRequest, Omit<ShareAcquireRequest, 'partitions'> {
   /**
    * Partitions to remove from the session. The member keeps the records that it holds there, and
    * may still acknowledge them.
@@ -85,12 +88,12 @@ export interface ShareFetch extends ShareRequest, Omit<AcquireRequest, 'partitio
   readonly isRelayed: boolean;
 }
 
-export interface ShareOutcome extends AcquireOutcome {
+export interface ShareOutcome extends ShareAcquireOutcome {
   readonly acknowledged: readonly { at: PartitionAddress; refusal: Refusal | undefined }[];
 }
 
 export interface ShareSessionsDeps extends ShareGroupSupportDeps {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly timers: Timers;
   readonly access: AccessControl;
   readonly fetchBudget: FetchBudget;
@@ -110,7 +113,7 @@ interface Session {
   nextEpoch: number;
 }
 
-type Parts = AcquireOutcome['partitions'];
+type Parts = ShareAcquireOutcome['partitions'];
 
 export const partitionKey = ({ topicId, partition }: PartitionAddress): string =>
   `${topicId}:${partition}`;
@@ -218,7 +221,7 @@ export class ShareSessions {
     const { source, holder } = session;
     const { maxRecords, isStrict } = request;
     const allowed: PartitionAddress[] = [];
-    const refused: AcquireRefusal[] = [];
+    const refused: ShareAcquireRefusal[] = [];
     for (const at of session.partitions.values()) {
       const refusal = this.#deps.topics.refusal(caller, 'takeJobs', at);
       if (refusal === undefined) allowed.push(at);
@@ -351,12 +354,12 @@ export class ShareSessions {
 function keyOf({ group, member }: ShareMember): string {
   checkGroupId(group);
   if (member === '') throw new ApiError('INVALID_REQUEST', 'the member id is empty');
-  checkLength(member, 'member id');
+  checkGroupIdentifierLength(member, 'member id');
   return `${group.length}:${group}${member}`;
 }
 
 function checkPartitions(all: readonly SharePartition[]): void {
-  checkCount('partitions', all.length);
+  checkRequestEntryCount('partitions', all.length);
   if (new Set(all.map(({ at }) => partitionKey(at))).size === all.length) return;
   throw new ApiError('INVALID_REQUEST', 'the request has a partition more than once: send it once');
 }

@@ -1,8 +1,8 @@
 /** Where a share session gets its records: from this broker's partitions, or by proxying to all leaders. */
 import type {
   AcknowledgeRequest,
-  AcquireOutcome,
-  AcquireRequest,
+  ShareAcquireOutcome,
+  ShareAcquireRequest,
   WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
@@ -10,7 +10,10 @@ import type { Refusal } from '@relevo/replicas/partition-io';
 
 /** Where a share session acquires and acknowledges records. See `ShareIo` for the methods. */
 export interface ShareSource {
-  acquire(request: WithCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void;
+  acquire(
+    request: WithCaller<ShareAcquireRequest>,
+    done: (outcome: ShareAcquireOutcome) => void,
+  ): () => void;
   acknowledge(
     request: WithCaller<AcknowledgeRequest>,
     done: (refusal: Refusal | undefined) => void,
@@ -25,7 +28,7 @@ export interface ShareSource {
 export function releaseUndelivered(
   source: ShareSource,
   { caller, group, member }: WithCaller<ShareMember>,
-  parts: AcquireOutcome['partitions'],
+  parts: ShareAcquireOutcome['partitions'],
 ): void {
   for (const part of parts) {
     if (part.kind !== 'acquired') continue;

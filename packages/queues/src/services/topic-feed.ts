@@ -9,7 +9,11 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { LockedJobs } from '@relevo/client-core/work/leader-messages';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { AcquireOutcome, AcquireRefusal, ShareMember } from '@relevo/node/peers/calls/queues';
+import type {
+  ShareAcquireOutcome,
+  ShareAcquireRefusal,
+  ShareMember,
+} from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
 import { decodeJobs } from './acquired-jobs.ts';
@@ -162,7 +166,7 @@ export class TopicJobFeed {
       rank: this.#owner.isPrioritized() ? this.#index : 0,
       maxWaitMs: this.#isDrained ? WAIT_MS : 0,
     };
-    const outcome = await new Promise<AcquireOutcome>((resolve) => {
+    const outcome = await new Promise<ShareAcquireOutcome>((resolve) => {
       this.#endWait = acquireWithinMemoryBudget({ source, pool, reservation }, request, resolve);
     });
     this.#endWait = undefined;
@@ -182,7 +186,7 @@ export class TopicJobFeed {
     this.#owner.onDrained(this.#index);
   }
 
-  async #deliver({ partitions, lockDurationMs }: AcquireOutcome): Promise<void> {
+  async #deliver({ partitions, lockDurationMs }: ShareAcquireOutcome): Promise<void> {
     const { shares, codecs } = this.#deps;
     const owner = this.#owner;
     const lockEndMs = owner.workerClockMs() + lockDurationMs;
@@ -219,7 +223,7 @@ export class TopicJobFeed {
     }
   }
 
-  #leaveOut({ at, code, message }: AcquireRefusal): void {
+  #leaveOut({ at, code, message }: ShareAcquireRefusal): void {
     this.#refused.add(at.partition);
     if (this.#pause !== undefined) return;
     // Warn the consumer only after many errors, but at once for DISK_FULL: a partition returns that

@@ -8,30 +8,30 @@ import { LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type {
   CancelledJob,
-  ClaimResult,
+  JobClaimResult,
   JobAction,
   JobOutcome,
   LeaderWorkResponse,
   LockedJobs,
-  PartitionClaim,
+  PartitionJobsClaim,
   RangeAcknowledgement,
   ReceivedWorkRequest,
   TopicLeaders,
 } from '@relevo/client-core/work/leader-messages';
 import type { LiveTopic } from '@relevo/controller/image';
-import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
-import { memberIdOf } from '@relevo/coordination/shares/claimants';
+import { GROUP_IDENTIFIER_LENGTH_MAX } from '@relevo/coordination/groups/heartbeat-checks';
+import { memberIdOfLockHolder } from '@relevo/coordination/shares/claimants';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { Refusal } from '@relevo/replicas/partition-io';
 import {
   REQUEST_ENTRIES_MAX,
-  ENTRIES_PER_TURN,
-  checkCount,
+  REQUEST_ENTRIES_PER_TURN,
+  checkRequestEntryCount,
 } from '@relevo/services/core/request-limits';
 import { supportsJobControl } from '../shares/jobs-level.ts';
-import type { ClaimOutcome } from '../shares/share-io.ts';
-import type { LockHolders } from './lock-holders.ts';
+import type { JobClaimOutcome } from '../shares/share-io.ts';
+import type { JobLockHolders } from './lock-holders.ts';
 import type { WorkerPriorities } from './worker-priorities.ts';
 import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
@@ -52,7 +52,7 @@ const WAKE_MS = 250;
 
 export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
   readonly #call: QueueCall<LeaderWorkResponse>;
-  readonly #holders: LockHolders;
+  readonly #holders: JobLockHolders;
   readonly #priorities: WorkerPriorities;
   readonly #deps: WorkerDeps;
   #holder: ShareMember | undefined;
@@ -65,7 +65,7 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
   /** When the worker's last request arrived, by this broker's clock. */
   #lastRequestMs = 0;
   #workerMs = -Infinity;
-  /** Whether the worker's last message has said that it rests. See `LeaderLink`. */
+  /** Whether the worker's last message has said that it rests. See `QueueLeaderLink`. */
   #isWorkerIdle = false;
   /** While the worker is being woken: `end` resolves `ended`. */
   #waking: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
@@ -77,7 +77,7 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
 
   constructor(
     call: QueueCall<LeaderWorkResponse>,
-    holders: LockHolders,
+    holders: JobLockHolders,
     priorities: WorkerPriorities,
     deps: WorkerDeps,
   ) {
@@ -94,14 +94,14 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
   onMessage(request: ReceivedWorkRequest): void {
     const { open, clockMs, credits, acknowledgements, claims = [], stop, leave } = request;
     if (this.#state === 'ended') return;
-    checkCount('acknowledgements', acknowledgements.length, ENTRIES_PER_TURN);
-    checkCount('claims', claims.length, ENTRIES_PER_TURN);
-    checkCount(
+    checkRequestEntryCount('acknowledgements', acknowledgements.length, REQUEST_ENTRIES_PER_TURN);
+    checkRequestEntryCount('claims', claims.length, REQUEST_ENTRIES_PER_TURN);
+    checkRequestEntryCount(
       'claimed jobs',
       claims.reduce((sum, { jobs }) => sum + jobs.length, 0),
       CLAIMED_JOBS_MAX,
     );
-    checkCount('credits', credits.length, WORKER_TOPICS_MAX);
+    checkRequestEntryCount('credits', credits.length, WORKER_TOPICS_MAX);
     if (Math.abs(clockMs) > CLOCK_MAX_MS) {
       throw new ApiError('INVALID_REQUEST', `clock_ms is ${clockMs}: it must count milliseconds`);
     }
@@ -215,8 +215,11 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
       );
     }
     this.#call.admit(open);
-    if (open.holder === '' || open.holder.length > NAME_MAX) {
-      throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
+    if (open.holder === '' || open.holder.length > GROUP_IDENTIFIER_LENGTH_MAX) {
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `the holder must have 1 to ${GROUP_IDENTIFIER_LENGTH_MAX} characters`,
+      );
     }
     const holder = { group: open.group, member: open.holder, canClaim: open.canClaim };
     this.#keyOrderGuarantee = this.#holders.connect(holder, this, open.resumes);
@@ -236,7 +239,10 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
       receiveBytesMax: open.receiveBytesMax || LEGACY_RPC_MESSAGE_BYTES_MAX,
       isPrioritized:
         open.prioritized === undefined && open.topics.length > 1
-          ? this.#priorities.lookUp({ group: open.group, member: memberIdOf(open.holder) })
+          ? this.#priorities.lookUp({
+              group: open.group,
+              member: memberIdOfLockHolder(open.holder),
+            })
           : () => open.prioritized === true,
       wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#hasMissedHeartbeats,
       isOpen: () => this.#state !== 'ended' && !this.#hasMissedHeartbeats,
@@ -283,10 +289,13 @@ export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
   }
 
   /** Passes a claim on. It can name only the topics of this stream, whose rights are checked with each message. */
-  #claim(holder: ShareMember, { id, topic, partition, leaderEpoch, jobs }: PartitionClaim): void {
+  #claim(
+    holder: ShareMember,
+    { id, topic, partition, leaderEpoch, jobs }: PartitionJobsClaim,
+  ): void {
     const topicId = this.#deps.image().topicsByName.get(this.#topics[topic] ?? '')?.id ?? ZERO_UUID;
     this.#unanswered += 1 + jobs.length;
-    const done = (outcome: ClaimOutcome): void => {
+    const done = (outcome: JobClaimOutcome): void => {
       this.#unanswered -= 1 + jobs.length;
       const [refusal, reasons] = 'code' in outcome ? [outcome] : [undefined, outcome];
       const refused = jobs.flatMap((job, index) => {
@@ -417,7 +426,7 @@ interface Outbox {
   bytes: number;
   readonly drained: Set<number>;
   readonly outcomes: JobOutcome[];
-  readonly claims: ClaimResult[];
+  readonly claims: JobClaimResult[];
   readonly cancelled: CancelledJob[];
   readonly leaders: TopicLeaders[];
   warning: string;

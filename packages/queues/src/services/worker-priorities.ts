@@ -5,7 +5,7 @@
 import type { Route } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
-import { askIsPrioritized, isPrioritizedRoute } from '@relevo/node/peers/permit-calls';
+import { askIsWorkerPrioritized, isWorkerPrioritizedRoute } from '@relevo/node/peers/permit-calls';
 import type { WorkerDeps } from './queue-stream.ts';
 
 const ASK_EVERY_MS = 5_000;
@@ -24,7 +24,7 @@ export class WorkerPriorities {
   }
 
   routes(): Route[] {
-    return [isPrioritizedRoute((worker) => this.#find(worker))];
+    return [isWorkerPrioritizedRoute((worker) => this.#find(worker))];
   }
 
   /** Returns a function that says whether the worker's topics are priorities: false until a broker has answered. */
@@ -41,7 +41,7 @@ export class WorkerPriorities {
       if (isPrioritized !== undefined) return isPrioritized;
       for (const broker of image().brokers.keys()) {
         if (broker === nodeId) continue;
-        askIsPrioritized(brokerCalls, broker, worker).then(
+        askIsWorkerPrioritized(brokerCalls, broker, worker).then(
           ({ prioritized }) => (isPrioritized ??= prioritized),
           // A worker whose broker does not answer joins through another, and is found next time.
           () => undefined,

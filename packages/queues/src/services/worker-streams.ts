@@ -13,7 +13,7 @@ import type { NodeComponent } from '@relevo/node/component';
 import { mapStream } from '@relevo/node/peers/mapped-stream';
 import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { LockHolders } from './lock-holders.ts';
+import { JobLockHolders } from './lock-holders.ts';
 import { WorkerJoinStream } from './join-stream.ts';
 import type { WorkerJoinRequest, WorkerJoinResponse } from './join-stream.ts';
 import { WorkerPriorities } from './worker-priorities.ts';
@@ -25,7 +25,7 @@ import type { QueueCall, QueueStream, WorkerSubscription, WorkerDeps } from './q
 export class WorkerStreams implements NodeComponent {
   readonly name = 'the workers of queues';
   readonly #deps: WorkerDeps;
-  readonly #holders: LockHolders;
+  readonly #holders: JobLockHolders;
   readonly #priorities: WorkerPriorities;
   /**
    * The handlers of the open streams, each with the function that ends its stream with an error.
@@ -35,7 +35,7 @@ export class WorkerStreams implements NodeComponent {
   /** `graceMs`: how long a worker keeps its jobs after its stream has broken. */
   constructor(graceMs: number, deps: WorkerPrioritiesDeps) {
     this.#deps = deps;
-    this.#holders = new LockHolders(graceMs, deps);
+    this.#holders = new JobLockHolders(graceMs, deps);
     this.#priorities = new WorkerPriorities(deps);
   }
 

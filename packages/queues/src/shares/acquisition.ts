@@ -5,15 +5,15 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import type { LockedRecords } from '@relevo/coordination/shares/share-partition';
 import type {
-  AcquireOutcome,
-  AcquireRefusal,
-  AcquireRequest,
+  ShareAcquireOutcome,
+  ShareAcquireRefusal,
+  ShareAcquireRequest,
   AcquiredRecords,
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { countJobs } from '../rate/permits.ts';
-import type { PermitGrant } from '../rate/permits.ts';
-import { NO_RECORDS } from './running-share-partition.ts';
+import type { RateLimitPermitGrant } from '../rate/permits.ts';
+import { NO_GRANTED_RECORDS } from './running-share-partition.ts';
 import type {
   GrantedRecords,
   RunningSharePartition,
@@ -28,26 +28,26 @@ import type { ShareDeps } from './share-deps.ts';
 const LOAD_WAIT_MS = 1_000;
 const WAIT_MAX_MS = 5 * 60_000;
 
-export interface AcquireSource {
+export interface ShareAcquireSource {
   readonly at: PartitionAddress;
   readonly share: RunningSharePartition;
 }
 
-interface Granted extends AcquireSource {
+interface Granted extends ShareAcquireSource {
   readonly grant: LockedRecords;
 }
 
-export interface AcquireSources {
-  readonly levels: readonly AcquireSource[][];
-  readonly refusals: AcquireRefusal[];
+export interface PrioritizedAcquireSources {
+  readonly levels: readonly ShareAcquireSource[][];
+  readonly refusals: ShareAcquireRefusal[];
 }
 
 export class PendingAcquire implements AcquireWaiter {
-  readonly request: AcquireRequest;
+  readonly request: ShareAcquireRequest;
   isDeferred = false;
-  readonly #sources: AcquireSources;
+  readonly #sources: PrioritizedAcquireSources;
   readonly #deps: ShareDeps;
-  readonly #done: (outcome: AcquireOutcome) => void;
+  readonly #done: (outcome: ShareAcquireOutcome) => void;
   #waitsForLoads = true;
   #isOverdue: boolean;
   #isWaiting = true;
@@ -57,10 +57,10 @@ export class PendingAcquire implements AcquireWaiter {
   #hasPolled = false;
 
   constructor(
-    request: AcquireRequest,
-    sources: AcquireSources,
+    request: ShareAcquireRequest,
+    sources: PrioritizedAcquireSources,
     deps: ShareDeps,
-    done: (outcome: AcquireOutcome) => void,
+    done: (outcome: ShareAcquireOutcome) => void,
   ) {
     this.request = request;
     this.#sources = sources;
@@ -81,7 +81,7 @@ export class PendingAcquire implements AcquireWaiter {
   }
 
   /** Tries to serve the request. A queue with a rate limit locks records only if `permits` are given. */
-  attempt(permits?: PermitGrant): void {
+  attempt(permits?: RateLimitPermitGrant): void {
     if (!this.#isWaiting) return;
     const throttle = this.#deps.rateLimits.throttleOf(this.request.group);
     const granted = this.#lock(throttle && (permits?.unused ?? 0));
@@ -140,7 +140,10 @@ export class PendingAcquire implements AcquireWaiter {
     return granted;
   }
 
-  async #deliver(granted: readonly Granted[], permits: PermitGrant | undefined): Promise<void> {
+  async #deliver(
+    granted: readonly Granted[],
+    permits: RateLimitPermitGrant | undefined,
+  ): Promise<void> {
     for (const { share, grant } of granted) permits?.use(share, grant.ranges);
     // Some records may be delivered only after the share coordinator has stored their state. Wait
     // for that before reading them from the log, so that they occupy no memory during the wait.
@@ -153,14 +156,16 @@ export class PendingAcquire implements AcquireWaiter {
       for (const [index, { share, grant }] of granted.entries()) {
         const room = Math.min(this.request.maxBytes, this.#deps.readBytes()) - bytes;
         const isWanted = failures[index] === undefined && (room > 0 || bytes === 0);
-        const records = isWanted ? await share.recordsOf(grant, room, bytes === 0) : NO_RECORDS;
+        const records = isWanted
+          ? await share.recordsOf(grant, room, bytes === 0)
+          : NO_GRANTED_RECORDS;
         found.push(records);
         bytes += records.plainBytes;
       }
     });
     const isLate = permits !== undefined && this.#deps.clock.monotonicMs() > permits.expiresMs;
     const acquired = granted.flatMap(({ at, share, grant }, index): AcquiredRecords[] => {
-      const { batches, plainBytes, endOffset, refusal } = found[index] ?? NO_RECORDS;
+      const { batches, plainBytes, endOffset, refusal } = found[index] ?? NO_GRANTED_RECORDS;
       const ranges = share.deliver(grant, isLate ? 0 : endOffset);
       permits?.settle(share, grant.ranges, ranges);
       this.#refuse(at, refusal);

@@ -5,7 +5,7 @@
 import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
 import type { IndexedBatch } from './indexed-batch.ts';
 
-export const CACHE_BYTES_MAX: number = 32 * 1024 * 1024;
+export const SHARE_BATCH_CACHE_BYTES_MAX: number = 32 * 1024 * 1024;
 
 /** The cached batches of one share partition, in order of offset. Only the cache changes the list. */
 export type CachedBatches = IndexedBatch[];
@@ -30,9 +30,9 @@ export class BatchCache {
     this.#forget(list.splice(index, list[index]?.header.baseOffset === baseOffset ? 1 : 0, batch));
     this.#lists.set(batch, list);
     this.#bytes += batch.memoryBytes;
-    if (this.#bytes <= CACHE_BYTES_MAX) return;
+    if (this.#bytes <= SHARE_BATCH_CACHE_BYTES_MAX) return;
     for (const [old, itsList] of this.#lists) {
-      if (this.#bytes <= CACHE_BYTES_MAX || old === batch) return;
+      if (this.#bytes <= SHARE_BATCH_CACHE_BYTES_MAX || old === batch) return;
       this.#forget(itsList.splice(indexOf(itsList, old.header.baseOffset), 1));
     }
   }

@@ -2,19 +2,19 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import { SHARE_GROUPS_LEVEL } from '@relevo/controller/cluster/features';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
-import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
+import type { LowestCommittedOffset } from '@relevo/coordination/groups/group-calls';
 import type { RequestOf } from '@relevo/coordination/shard';
-import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
-import { ShareShard } from '@relevo/coordination/shares/share-shard';
+import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
+import { ShareCoordinatorShard } from '@relevo/coordination/shares/share-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { shareDefaultsOf } from '@relevo/node/config/share-group-config';
+import { shareGroupDefaultsOf } from '@relevo/node/config/share-group-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { CreateGroupCoordinatorsDeps } from '@relevo/node/coordinators/create-groups';
 import { ImageTopicCatalog } from '@relevo/node/coordinators/image-catalog';
 import {
-  MinOffsetSender,
-  offsetsOfCoordinators,
+  MinCommittedOffsetSender,
+  minOffsetsOfCoordinators,
 } from '@relevo/node/coordinators/min-offset-sender';
 import { SHARE_SHARD_CALL } from '@relevo/node/peers/calls/share-state';
 import { QueueRateLimits } from '../rate/rate-limits.ts';
@@ -25,7 +25,7 @@ import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
 import { DeliveryLease } from './delivery-lease.ts';
 import type { DeliveryLeaseDeps } from './delivery-lease.ts';
 import { SharePartitionManager } from './share-partition-manager.ts';
-import { ReadLimiter } from './read-limiter.ts';
+import { ShareReadLimiter } from './read-limiter.ts';
 import { ShareAdmin } from './share-admin.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { ShareIo } from './share-io.ts';
@@ -56,7 +56,7 @@ export function createShareServices(
   readonly component: NodeComponent;
 } {
   const { coordinators, minOffsets } = createCoordinators(config, nodeDeps);
-  const defaults = shareDefaultsOf(config);
+  const defaults = shareGroupDefaultsOf(config);
   const common = {
     ...nodeDeps,
     coordinators,
@@ -70,7 +70,7 @@ export function createShareServices(
     rateLimits,
     lockWatchers: new Set(),
     cache: new BatchCache(),
-    reads: new ReadLimiter(nodeDeps),
+    reads: new ShareReadLimiter(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
     shareMetrics: new ShareMetrics(
       nodeDeps.metrics,
@@ -126,13 +126,16 @@ export function createShareServices(
 function createCoordinators(
   config: NodeConfig,
   deps: CreateSharesDeps,
-): { coordinators: Coordinators<ShareCalls, LowestOffset>; minOffsets: MinOffsetSender } {
+): {
+  coordinators: Coordinators<ShareCoordinatorCalls, LowestCommittedOffset>;
+  minOffsets: MinCommittedOffsetSender;
+} {
   const localId = brokerId(config['node.id']);
   const topics = new ImageTopicCatalog(deps.image);
   const newUuid = (): string => uuidFromBytes(deps.random.bytes(16));
   const noteBytesMax = config['share.coordinator.results.max.bytes'];
   const replicationSetting = 'share.coordinator.state.topic.replication.factor';
-  const coordinators = new Coordinators<ShareCalls, LowestOffset>(deps, {
+  const coordinators = new Coordinators<ShareCoordinatorCalls, LowestCommittedOffset>(deps, {
     call: SHARE_SHARD_CALL,
     brokerId: localId,
     level: SHARE_GROUPS_LEVEL,
@@ -142,24 +145,27 @@ function createCoordinators(
     topicConfig: { 'delete.retention.ms': String(TOMBSTONE_RETENTION_MS) },
     names: { feature: 'share groups', key: 'share group', replicationSetting },
     newShard: () =>
-      new ShareShard({ noteBytesMax }, { topics, newUuid, stateBudgets: deps.stateBudgets }),
+      new ShareCoordinatorShard(
+        { noteBytesMax },
+        { topics, newUuid, stateBudgets: deps.stateBudgets },
+      ),
     notify: (start) => minOffsets.committed([start]),
     sizeOf,
   });
-  const minOffsets: MinOffsetSender = new MinOffsetSender({
+  const minOffsets: MinCommittedOffsetSender = new MinCommittedOffsetSender({
     ...deps,
     localId,
     isOfShareGroups: true,
     brokerEpoch: () => deps.lifecycle?.brokerEpoch,
     lowestOffsets: (names) =>
-      offsetsOfCoordinators(coordinators.topic, deps.partitions, (partition) =>
+      minOffsetsOfCoordinators(coordinators.topic, deps.partitions, (partition) =>
         coordinators.callShard(partition, 'lowestOffsets', { topics: [...names] }),
       ),
   });
   return { coordinators, minOffsets };
 }
 
-function sizeOf({ kind, request }: RequestOf<ShareCalls>): number {
+function sizeOf({ kind, request }: RequestOf<ShareCoordinatorCalls>): number {
   if (kind !== 'write') return 0;
   let bytes = request.window.ranges.length * ITEM_BYTES;
   for (const { jobs, delays } of request.pages)

@@ -8,9 +8,9 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
-import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
+import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { LOAD_SHARES } from '@relevo/node/peers/calls/queues';
+import { LOAD_SHARE_PARTITIONS_CALL } from '@relevo/node/peers/calls/queues';
 import type { SharePartitionManager } from './share-partition-manager.ts';
 import { topicAt } from './partition-leaders.ts';
 import type { ShareDeps } from './share-deps.ts';
@@ -26,10 +26,13 @@ export class DeadLetterReminders {
 
   constructor(shares: SharePartitionManager, brokerCalls: BrokerCalls, deps: ShareDeps) {
     this.#deps = deps;
-    this.#load = brokerCalls.define(LOAD_SHARES, (ids: readonly SharePartitionId[]) => {
-      for (const id of ids) shares.open(id.group, id);
-      return Promise.resolve(null);
-    });
+    this.#load = brokerCalls.define(
+      LOAD_SHARE_PARTITIONS_CALL,
+      (ids: readonly SharePartitionId[]) => {
+        for (const id of ids) shares.open(id.group, id);
+        return Promise.resolve(null);
+      },
+    );
   }
 
   /**
@@ -74,7 +77,7 @@ export class DeadLetterReminders {
 
   async #tell(leader: BrokerId, ids: SharePartitionId[]): Promise<void> {
     while (ids.length > 0 && !this.#isStopped)
-      await this.#load(leader, ids.splice(0, PARTITIONS_PER_CALL_MAX), ANSWER_MS);
+      await this.#load(leader, ids.splice(0, SHARE_PARTITIONS_PER_CALL_MAX), ANSWER_MS);
   }
 
   readonly #failed = (error: unknown): void => {

@@ -14,17 +14,17 @@ import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { APPEND_DEAD_LETTERS } from '@relevo/node/peers/calls/queues';
 import type { HeaderInput } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
+import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
 import { leaderOf } from './partition-leaders.ts';
 
 /**
- * The options for appending dead letters. `RELAY_PRODUCER` promises that sequence numbers
+ * The options for appending dead letters. `RELAY_PRODUCER_RULES` promises that sequence numbers
  * are never reused, so the log can deduplicate retries even after a cluster failover or a restore.
  */
 const APPEND = {
   origin: 'client',
-  producerRules: RELAY_PRODUCER,
+  producerRules: RELAY_PRODUCER_RULES,
   acks: -1,
   leaderEpoch: -1,
   timeoutMs: 5_000,

@@ -9,8 +9,8 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
-import { checkAllowed } from '@relevo/controller/topics/topic-state';
-import { offsetsOf } from '@relevo/coordination/shares/offset-ranges';
+import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
+import { offsetsInRange } from '@relevo/coordination/shares/offset-ranges';
 import type { DeadLetterBatch, SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type { SharePartition } from '@relevo/coordination/shares/share-partition';
 import { BatchBuilder } from '@relevo/record/batch-builder';
@@ -133,13 +133,13 @@ export class DeadLetterWriter {
     const { image, freshness } = this.#deps;
     if (isProducerIdIssued(image(), batch.producerId)) return false;
     await freshness.untilCurrent();
-    checkAllowed(image(), uuid(batch.topicId), 'alter', 'write dead letters');
+    checkTopicStateAllows(image(), uuid(batch.topicId), 'alter', 'write dead letters');
     return !isProducerIdIssued(image(), batch.producerId);
   }
 
   #nextOffsets(): number[] {
     const { ranges } = this.#source.core.jobs.window;
-    const all = ranges.filter(({ state }) => state === 'archiving').flatMap(offsetsOf);
+    const all = ranges.filter(({ state }) => state === 'archiving').flatMap(offsetsInRange);
     if (all.every((offset) => offset < this.#from)) this.#from = 0;
     const offsets = all.filter((offset) => offset >= this.#from);
     return offsets.slice(0, (offsets[0] ?? 0) <= this.#unbatchedUpTo ? 1 : BATCH_LETTERS_MAX);

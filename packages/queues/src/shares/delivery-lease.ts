@@ -6,12 +6,12 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { NO_FENCING_FRACTION } from '@relevo/node/lifecycle/broker-lifecycle';
+import { FENCING_GRACE_FRACTION } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type {
   HostedPartition,
   LeaderPartitionState,
-  LogQuery,
+  LogLookupBase,
 } from '@relevo/replicas/partition-io';
 import { topicAt } from './partition-leaders.ts';
 
@@ -27,12 +27,12 @@ export class DeliveryLease {
   readonly #electedMs = new WeakMap<HostedPartition, number>();
 
   constructor(sessionTimeoutMs: number, deps: DeliveryLeaseDeps) {
-    this.durationMs = sessionTimeoutMs * NO_FENCING_FRACTION;
+    this.durationMs = sessionTimeoutMs * FENCING_GRACE_FRACTION;
     this.#deps = deps;
   }
 
   /** Whether this leader can be sure that no newer leader has loaded the partition's share group state. */
-  isHeld(at: LogQuery): boolean {
+  isHeld(at: LogLookupBase): boolean {
     const { lifecycle, image } = this.#deps;
     const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch;
     return lifecycle?.knowsElections === true && leaderEpoch === at.leaderEpoch;

@@ -1,7 +1,7 @@
 /** A record batch with the position of each record, so that a few records can be sent without parsing it again. */
 import type { Crc32c } from '@relevo/base/ports';
-import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
-import { NO_KEY } from '@relevo/coordination/shares/job-window';
+import type { RecordBatchJobs } from '@relevo/coordination/shares/job-intake';
+import { NO_KEY_HASH } from '@relevo/coordination/shares/job-window';
 import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
 import type { OffsetRange } from '@relevo/coordination/shares/share-types';
 import {
@@ -68,7 +68,7 @@ export class IndexedBatch {
   }
 
   /** Presents the batch's records as jobs. They are decoded lazily, so access them in ascending order. */
-  jobs(wallMs: number): BatchJobs {
+  jobs(wallMs: number): RecordBatchJobs {
     let cursor: RecordCursor | undefined;
     let read = 0;
     const recordAt = (index: number): RecordCursor => {
@@ -82,7 +82,7 @@ export class IndexedBatch {
       dueMsAt: (index) => (this.#hasHeaders ? dueMsOf(recordAt(index), wallMs) : 0),
       keyAt: (index) => {
         const { key } = recordAt(index);
-        return key === null ? NO_KEY : murmur2(key) >>> 2;
+        return key === null ? NO_KEY_HASH : murmur2(key) >>> 2;
       },
     };
   }

@@ -5,24 +5,24 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { fillKeyHashes } from '@relevo/coordination/shares/job-intake';
-import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
-import { NO_KEY } from '@relevo/coordination/shares/job-window';
-import { only } from '@relevo/coordination/shares/offset-ranges';
+import type { RecordBatchJobs } from '@relevo/coordination/shares/job-intake';
+import { NO_KEY_HASH } from '@relevo/coordination/shares/job-window';
+import { singleOffsetRange } from '@relevo/coordination/shares/offset-ranges';
 import type { SharePartition } from '@relevo/coordination/shares/share-partition';
 import type { OffsetRange } from '@relevo/coordination/shares/share-types';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decodeRecords, recordsSection } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
-import type { LogQuery } from '@relevo/replicas/partition-io';
-import { CACHE_BYTES_MAX } from './batch-cache.ts';
+import type { LogLookupBase } from '@relevo/replicas/partition-io';
+import { SHARE_BATCH_CACHE_BYTES_MAX } from './batch-cache.ts';
 import type { CachedBatches } from './batch-cache.ts';
 import { IndexedBatch, countRecordsInSpans } from './indexed-batch.ts';
 import type { RecordIndexRange } from './indexed-batch.ts';
 import { nextTurn } from '@relevo/base/sleep';
-import { nowOf } from './share-deps.ts';
+import { readShareClocks } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 
 const SCAN_BYTES = 256 * 1024;
@@ -36,7 +36,7 @@ const SOON_MS = 20_000;
  */
 type Visitor = (batch: IndexedBatch | undefined, nextOffset: number) => boolean;
 
-export interface CollectedRecords {
+export interface CollectedJobRecords {
   readonly batches: readonly Uint8Array[];
   /** The uncompressed size of the record batches, in bytes. */
   readonly plainBytes: number;
@@ -45,7 +45,7 @@ export interface CollectedRecords {
 }
 
 export class JobReader {
-  readonly #at: LogQuery;
+  readonly #at: LogLookupBase;
   readonly #core: SharePartition;
   readonly #deps: ShareDeps;
   readonly #cached: CachedBatches = [];
@@ -54,7 +54,7 @@ export class JobReader {
   #isReadingAhead = false;
   #isClosed = false;
 
-  constructor(at: LogQuery, core: SharePartition, deps: ShareDeps) {
+  constructor(at: LogLookupBase, core: SharePartition, deps: ShareDeps) {
     this.#at = at;
     this.#core = core;
     this.#deps = deps;
@@ -73,7 +73,7 @@ export class JobReader {
     const core = this.#core;
     this.#deps.cache.dropBelow(this.#cached, core.jobs.startOffset);
     return this.#read(core.jobs.endOffset, SCAN_BYTES, upTo, (batch, nextOffset) => {
-      const now = nowOf(this.#deps);
+      const now = readShareClocks(this.#deps);
       const isComplete = core.scan(batch?.jobs(now.wallMs) ?? noJobs(nextOffset), now);
       if (batch !== undefined) this.#keep(batch);
       return isComplete;
@@ -99,11 +99,11 @@ export class JobReader {
     ranges: readonly OffsetRange[],
     maxBytes: number,
     atLeastOne: boolean,
-  ): Promise<CollectedRecords> {
+  ): Promise<CollectedJobRecords> {
     const parts: { batch: IndexedBatch; spans: RecordIndexRange[] }[] = [];
     let room = maxBytes;
     let plainBytes = 0;
-    const upTo = (endOffset: number): CollectedRecords => ({
+    const upTo = (endOffset: number): CollectedJobRecords => ({
       batches: parts.map(({ batch, spans }) => batch.select(spans, this.#deps.crc32c)),
       plainBytes,
       endOffset,
@@ -136,9 +136,12 @@ export class JobReader {
    */
   async record(offset: number): Promise<RecordView | undefined> {
     const batch =
-      this.#deps.cache.find(this.#cached, offset) ?? (await this.#lookUp(only(offset), false));
+      this.#deps.cache.find(this.#cached, offset) ??
+      (await this.#lookUp(singleOffsetRange(offset), false));
     if (typeof batch === 'number') return undefined;
-    return decodeRecords(batch.cut([batch.spanOf(only(offset))], this.#deps.crc32c))[0];
+    return decodeRecords(
+      batch.cut([batch.spanOf(singleOffsetRange(offset))], this.#deps.crc32c),
+    )[0];
   }
 
   /**
@@ -153,7 +156,7 @@ export class JobReader {
     if (Math.abs(untilMs - this.#readAheadToMs) < SOON_MS / 2) return;
     this.#isReadingAhead = true;
     try {
-      for (let from = 0, bytes = 0; bytes < CACHE_BYTES_MAX / 2 && !this.#isClosed;) {
+      for (let from = 0, bytes = 0; bytes < SHARE_BATCH_CACHE_BYTES_MAX / 2 && !this.#isClosed;) {
         const [job] = delayed.between(from, Infinity, untilMs);
         if (job === undefined) break;
         const known = cache.find(this.#cached, job.offset);
@@ -189,7 +192,7 @@ export class JobReader {
     const visit: Visitor = (batch, nextOffset) => {
       const kept = batch && this.#keep(batch);
       if (found !== undefined) return true;
-      const next = batch?.offsets[batch.spanOf(only(firstOffset)).from] ?? nextOffset;
+      const next = batch?.offsets[batch.spanOf(singleOffsetRange(firstOffset)).from] ?? nextOffset;
       if (next > firstOffset)
         this.#core.dropCompacted({ firstOffset, lastOffset: Math.min(lastOffset, next - 1) });
       found = kept?.has(firstOffset) === true ? kept : Math.max(next, firstOffset + 1);
@@ -203,7 +206,7 @@ export class JobReader {
     const { window, delayed } = this.#core.jobs;
     const ranges: OffsetRange[] = window.overlapping({ firstOffset: baseOffset, lastOffset });
     for (const job of delayed.between(baseOffset, nextOffset, this.#soonMs))
-      ranges.push(only(job.offset));
+      ranges.push(singleOffsetRange(job.offset));
     return ranges.sort((a, b) => a.firstOffset - b.firstOffset);
   }
 
@@ -267,7 +270,7 @@ export class JobReader {
         `the leader cannot read offset ${offset} yet: try again shortly`,
       );
     }
-    const filter = new BatchFilter(read.aborted);
+    const filter = new ReadBatchFilter(read.aborted);
     for (let at = 0; at < read.batches.length;) {
       const header = readBatchHeader(read.batches, at);
       const bytes = read.batches.subarray(at, at + header.sizeInBytes);
@@ -288,9 +291,9 @@ export class JobReader {
   }
 }
 
-const noJobs = (nextOffset: number): BatchJobs => ({
+const noJobs = (nextOffset: number): RecordBatchJobs => ({
   nextOffset,
   offsets: [],
   dueMsAt: () => 0,
-  keyAt: () => NO_KEY,
+  keyAt: () => NO_KEY_HASH,
 });

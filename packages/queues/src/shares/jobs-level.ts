@@ -1,10 +1,14 @@
-import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOBS_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Refusal } from '@relevo/replicas/partition-io';
 
 /** Whether all brokers let jobs be claimed, postponed and cancelled. */
 export const supportsJobControl = ({ features }: ClusterImage): boolean =>
-  levelOf(features, METADATA_VERSION) >= JOBS_LEVEL;
+  finalizedFeatureLevel(features, METADATA_VERSION) >= JOBS_LEVEL;
 
 /** Returns an error if the cluster's feature level is too low for `action`, such as "cancelling a job". */
 export function jobControlUnsupportedError(

@@ -9,7 +9,7 @@ const READS_MAX = 3;
  */
 const LONG_READ_MS = 2;
 
-export class ReadLimiter {
+export class ShareReadLimiter {
   readonly #deps: Pick<Ports, 'clock' | 'timers'>;
   readonly #free = new Semaphore(READS_MAX);
 

@@ -17,7 +17,7 @@ import { chooseJobs } from '@relevo/coordination/shares/job-choice';
 import type { JobDemand } from '@relevo/coordination/shares/job-choice';
 import type {
   JobEvent,
-  OpenedState,
+  OpenedShareState,
   SharePartitionId,
 } from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
@@ -27,14 +27,14 @@ import type {
   AcquiredRange,
   ShareStall,
 } from '@relevo/coordination/shares/share-types';
-import { StallWatch } from '@relevo/coordination/shares/stall-watch';
+import { QueueStallWatch } from '@relevo/coordination/shares/stall-watch';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { isFenced, retryWhile } from '@relevo/node/coordinators/retries';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
 import type {
-  EpochOutcome,
+  LeaderEpochEndOutcome,
   LeaderPartitionState,
-  LogQuery,
+  LogLookupBase,
   Refusal,
 } from '@relevo/replicas/partition-io';
 import { countJobs } from '../rate/permits.ts';
@@ -42,9 +42,9 @@ import { DeadLetterWriter } from './dead-letter-writer.ts';
 import { JobReader } from './job-reader.ts';
 import { supportsJobControl } from './jobs-level.ts';
 import { topicAt } from './partition-leaders.ts';
-import { nowOf } from './share-deps.ts';
+import { readShareClocks } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
-import type { ClaimOutcome, ClaimRequest } from './share-io.ts';
+import type { JobClaimOutcome, JobClaimRequest } from './share-io.ts';
 import { initialShareOffset, readIsolationOf, shareDeliveryRules } from './share-settings.ts';
 import { ShareStateStore } from './share-state-store.ts';
 
@@ -78,7 +78,7 @@ export interface GrantedRecords {
   readonly refusal?: Refusal | undefined;
 }
 
-export const NO_RECORDS: GrantedRecords = {
+export const NO_GRANTED_RECORDS: GrantedRecords = {
   batches: new Uint8Array(0),
   plainBytes: 0,
   endOffset: 0,
@@ -96,7 +96,7 @@ export class RunningSharePartition {
   turn = 0;
   /** When a worker last got jobs of this share partition under a rate limit. */
   permittedMs: number = Number.MIN_SAFE_INTEGER;
-  readonly #id: SharePartitionId & LogQuery;
+  readonly #id: SharePartitionId & LogLookupBase;
   readonly #name: string;
   readonly #deps: ShareDeps;
   readonly #onClosed: () => void;
@@ -104,7 +104,7 @@ export class RunningSharePartition {
   readonly #store: ShareStateStore;
   readonly #reader: JobReader;
   readonly #deadLetters: DeadLetterWriter;
-  readonly #stallWatch = new StallWatch();
+  readonly #stallWatch = new QueueStallWatch();
   #settings: ShareSettings;
   #state: 'loading' | 'serving' | 'ending' | 'closed' = 'loading';
   /**
@@ -221,7 +221,7 @@ export class RunningSharePartition {
       canClaim && supportsJobControl(this.#deps.image()) ? led.leaderEpoch : undefined;
     const grant = this.#core.acquire(
       { ...demand, claimEpoch, highWatermark: led.highWatermark },
-      nowOf(this.#deps),
+      readShareClocks(this.#deps),
     );
     // A newer leader may exist, and may have finished these jobs. If so, write to the share
     // coordinator before delivering them: it refuses the writes of a deposed leader.
@@ -251,7 +251,7 @@ export class RunningSharePartition {
       const [first] = batches;
       return { batches: first && batches.length === 1 ? first : concatBytes(batches), ...rest };
     } catch (error) {
-      return { ...NO_RECORDS, refusal: this.#readRefusal(error) };
+      return { ...NO_GRANTED_RECORDS, refusal: this.#readRefusal(error) };
     }
   }
 
@@ -265,7 +265,7 @@ export class RunningSharePartition {
     // have been frozen since the records were locked, and another broker may lead now.
     const { partitions, deliveryLease } = this.#deps;
     const maySend = grant.needsWrite ? partitions.hasLease() : deliveryLease.isHeld(this.#id);
-    const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, nowOf(this.#deps));
+    const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, readShareClocks(this.#deps));
     this.advance();
     return ranges;
   }
@@ -311,7 +311,7 @@ export class RunningSharePartition {
         this.#notifyCancelled([firstOffset]);
     const refusal = this.#store.isFull
       ? STORE_FULL
-      : this.#core.acknowledge(member, acknowledgements, nowOf(this.#deps));
+      : this.#core.acknowledge(member, acknowledgements, readShareClocks(this.#deps));
     if (refusal === undefined && needsWrite) {
       this.#deps.rateLimits.throttleOf(this.#id.group)?.acknowledged(this, acknowledgements);
       this.#core.jobs.changed();
@@ -324,8 +324,8 @@ export class RunningSharePartition {
 
   /** Lets a worker keep the jobs that it has from earlier leaders. See `ShareIo.claim`. */
   async claim(
-    { member, at, jobs }: ClaimRequest,
-    done: (outcome: ClaimOutcome) => void,
+    { member, at, jobs }: JobClaimRequest,
+    done: (outcome: JobClaimOutcome) => void,
   ): Promise<void> {
     this.usedByMember();
     const { partitions, deliveryLease } = this.#deps;
@@ -333,9 +333,10 @@ export class RunningSharePartition {
     // delivery lease proves that, and so does a write that the share coordinator accepts.
     const isInDoubt = jobs.length > 0 && !deliveryLease.isHeld(at);
     if (at.leaderEpoch !== this.leaderEpoch) return done(CANNOT_DECIDE);
-    if (this.#state !== 'serving') return done(isInDoubt ? CANNOT_DECIDE : LOADING_REFUSAL);
+    if (this.#state !== 'serving')
+      return done(isInDoubt ? CANNOT_DECIDE : SHARE_STATE_LOADING_REFUSAL);
     const epochs = [...new Set(jobs.map(({ leaderEpoch }) => leaderEpoch))];
-    const decide = (ends: readonly EpochOutcome[]): ClaimOutcome => {
+    const decide = (ends: readonly LeaderEpochEndOutcome[]): JobClaimOutcome => {
       if (this.#state !== 'serving' || !partitions.hasLease()) return CANNOT_DECIDE;
       // After an unclean election, an offset beyond the end of the claim's epoch belongs to another record.
       const endOffsets = new Map<number | undefined, number>();
@@ -345,7 +346,7 @@ export class RunningSharePartition {
       }
       const isInLog = (job: ClaimedJob): boolean =>
         job.topicId === at.topicId && job.offset < (endOffsets.get(job.leaderEpoch) ?? 0);
-      const refused = this.#core.claim(member, jobs.filter(isInLog), nowOf(this.#deps));
+      const refused = this.#core.claim(member, jobs.filter(isInLog), readShareClocks(this.#deps));
       for (const job of jobs)
         if (!isInLog(job)) refused?.set(job, 'the job is no longer in the log');
       return refused ?? CANNOT_DECIDE;
@@ -451,7 +452,7 @@ export class RunningSharePartition {
       this.#stallWatch.refresh(
         this.#core.jobs,
         shareDeliveryRules(this.#settings),
-        nowOf(this.#deps),
+        readShareClocks(this.#deps),
       );
   }
 
@@ -477,7 +478,7 @@ export class RunningSharePartition {
     // Yield once, so that the code that created this share partition can call `usedByMember` first.
     await Promise.resolve();
     const takeover = takeoverInMs > 0 ? sleep(deps.timers, takeoverInMs) : undefined;
-    const open = async (startOffset?: number): Promise<OpenedState | undefined> => {
+    const open = async (startOffset?: number): Promise<OpenedShareState | undefined> => {
       await takeover;
       return this.#state === 'loading' ? this.#store.open(startOffset, shouldContinue) : undefined;
     };
@@ -498,7 +499,7 @@ export class RunningSharePartition {
     this.#core.restore(
       state,
       { logEndOffset: led.logEndOffset, graceMs: deps.graceMs },
-      nowOf(deps),
+      readShareClocks(deps),
     );
     this.#state = 'serving';
     this.#readAhead();
@@ -577,7 +578,7 @@ export class RunningSharePartition {
     if (this.#deadLetters.isDue)
       this.#deadLetters.writeNextBatch().then(this.advance, this.#failed);
     this.#store.flush();
-    const now = nowOf(this.#deps);
+    const now = readShareClocks(this.#deps);
     const nextMs = this.#core.nextDeadlineMs(now);
     const hasBacklog = nextMs < this.#tickedMs - TICK_GAP_MS;
     const deadlineMs = hasBacklog ? nextMs : Math.max(nextMs, this.#tickedMs + TICK_GAP_MS);
@@ -592,7 +593,7 @@ export class RunningSharePartition {
 
   #tick(): void {
     this.#timerMs = Infinity;
-    const now = nowOf(this.#deps);
+    const now = readShareClocks(this.#deps);
     this.#tickedMs = now.monotonicMs;
     this.#core.tick(now);
     this.advance();
@@ -684,7 +685,7 @@ export const CLAIM_FIRST_REFUSAL: Refusal = {
   message: 'the leader of the partition has changed, and the worker has not claimed its jobs yet',
 };
 
-export const LOADING_REFUSAL: Refusal = {
+export const SHARE_STATE_LOADING_REFUSAL: Refusal = {
   code: 'COORDINATOR_LOAD_IN_PROGRESS',
   message: 'the new leader is loading the state of the queue',
 };

@@ -5,10 +5,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
-import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
+import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
 import type {
-  CopyLinks,
-  ShareCalls,
+  FailedJobCopyLinks,
+  ShareCoordinatorCalls,
   SharePartitionId,
 } from '@relevo/coordination/shares/share-calls';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
@@ -20,9 +20,12 @@ import type {
   ShareLeaderView,
   PeekedJob,
   SharePartitionDescription,
-  ShareQuery,
+  ShareGroupJobQuery,
 } from '@relevo/node/peers/calls/queues';
-import { INSPECT_SHARE, UNLOAD_SHARE } from '@relevo/node/peers/calls/queues';
+import {
+  INSPECT_SHARE_PARTITION_CALL,
+  UNLOAD_SHARE_PARTITION_CALL,
+} from '@relevo/node/peers/calls/queues';
 import { jobCopyLinksRoute, sendJobCopyLinks } from '@relevo/node/peers/copy-link-calls';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { groupNameRefusal } from './share-partition-manager.ts';
@@ -30,7 +33,7 @@ import type { SharePartitionManager } from './share-partition-manager.ts';
 import { leaderOf, topicAt } from './partition-leaders.ts';
 import { RunningSharePartition } from './running-share-partition.ts';
 import type { ShareDeps } from './share-deps.ts';
-import type { JobSelection, ShareStart } from './share-io.ts';
+import type { JobSelection, SharePartitionStartOffset } from './share-io.ts';
 
 const PEEK_MAX = 1_000;
 /** The most jobs whose errors and progress are fetched in one call to the share coordinator. Each can be large. */
@@ -45,7 +48,7 @@ export class ShareAdmin {
   readonly #shares: SharePartitionManager;
   readonly #deps: ShareDeps;
   readonly #brokerCalls: BrokerCalls;
-  readonly #inspect: BrokerCall<ShareQuery, ShareLeaderView>;
+  readonly #inspect: BrokerCall<ShareGroupJobQuery, ShareLeaderView>;
   readonly #unload: BrokerCall<SharePartitionId, null>;
 
   constructor(
@@ -58,10 +61,11 @@ export class ShareAdmin {
     this.#shares = shares;
     this.#deps = deps;
     this.#brokerCalls = brokerCalls;
-    this.#inspect = brokerCalls.define(INSPECT_SHARE, (question: ShareQuery) =>
-      this.#inspectHere(question),
+    this.#inspect = brokerCalls.define(
+      INSPECT_SHARE_PARTITION_CALL,
+      (question: ShareGroupJobQuery) => this.#inspectHere(question),
     );
-    this.#unload = brokerCalls.define(UNLOAD_SHARE, (id: SharePartitionId) => {
+    this.#unload = brokerCalls.define(UNLOAD_SHARE_PARTITION_CALL, (id: SharePartitionId) => {
       shares.find(id.group, id)?.close();
       return Promise.resolve(null);
     });
@@ -96,7 +100,7 @@ export class ShareAdmin {
     return job ?? UNKNOWN_JOB;
   }
 
-  failed(query: ShareCalls['failed'][0]): Promise<ShareCalls['failed'][1]> {
+  failed(query: ShareCoordinatorCalls['failed'][0]): Promise<ShareCoordinatorCalls['failed'][1]> {
     return this.#call(query.group, 'failed', query);
   }
 
@@ -122,7 +126,7 @@ export class ShareAdmin {
     );
   }
 
-  async link(links: CopyLinks): Promise<void> {
+  async link(links: FailedJobCopyLinks): Promise<void> {
     if (!(await this.#hasState())) return;
     const { coordinators } = this.#deps;
     await this.#withRetries(async () => {
@@ -137,15 +141,15 @@ export class ShareAdmin {
     return [jobCopyLinksRoute((links) => this.#linkHere(links))];
   }
 
-  #linkHere(links: CopyLinks): Promise<null> {
+  #linkHere(links: FailedJobCopyLinks): Promise<null> {
     return this.#deps.coordinators.callHere(links.group, 'linkCopies', links);
   }
 
-  async reset(group: string, all: readonly ShareStart[]): Promise<void> {
+  async reset(group: string, all: readonly SharePartitionStartOffset[]): Promise<void> {
     throwIfRefused(groupNameRefusal(group));
     for (const { startOffset } of all) checkOffset(startOffset);
-    for (let from = 0; from < all.length; from += PARTITIONS_PER_CALL_MAX) {
-      const starts = all.slice(from, from + PARTITIONS_PER_CALL_MAX);
+    for (let from = 0; from < all.length; from += SHARE_PARTITIONS_PER_CALL_MAX) {
+      const starts = all.slice(from, from + SHARE_PARTITIONS_PER_CALL_MAX);
       await this.#call(group, 'reset', { group, starts });
       await this.#unloadAtLeaders(group, starts);
     }
@@ -155,7 +159,7 @@ export class ShareAdmin {
     for (let hasMore = await this.#hasState(); hasMore;) {
       const deleted = await this.#call(group, 'delete', { group, topicIds });
       await this.#unloadAtLeaders(group, deleted);
-      hasMore = deleted.length === PARTITIONS_PER_CALL_MAX;
+      hasMore = deleted.length === SHARE_PARTITIONS_PER_CALL_MAX;
     }
   }
 
@@ -168,7 +172,7 @@ export class ShareAdmin {
     return coordinators.topic !== undefined;
   }
 
-  async #jobs(question: ShareQuery): Promise<PeekedJob[]> {
+  async #jobs(question: ShareGroupJobQuery): Promise<PeekedJob[]> {
     if (!(await this.#hasState())) return [];
     const { jobs } = await this.#withRetries(() => this.#ask(this.#inspect, question));
     return this.#withHistories(
@@ -222,7 +226,7 @@ export class ShareAdmin {
     return found;
   }
 
-  async #inspectHere(question: ShareQuery): Promise<ShareLeaderView> {
+  async #inspectHere(question: ShareGroupJobQuery): Promise<ShareLeaderView> {
     const share = this.#shares.open(question.group, question);
     if (!(share instanceof RunningSharePartition)) throw new ApiError(share.code, share.message);
     const cancelled = question.cancels === true ? question.offset : undefined;
@@ -254,17 +258,17 @@ export class ShareAdmin {
   }
 
   async #ask<Response>(
-    call: BrokerCall<ShareQuery, Response>,
-    question: ShareQuery,
+    call: BrokerCall<ShareGroupJobQuery, Response>,
+    question: ShareGroupJobQuery,
   ): Promise<Response> {
     return call(leaderOf(this.#deps.image(), question), question, RETRY_TIMEOUT_MS);
   }
 
-  #call<Kind extends keyof ShareCalls>(
+  #call<Kind extends keyof ShareCoordinatorCalls>(
     group: string,
     kind: Kind,
-    request: ShareCalls[Kind][0],
-  ): Promise<ShareCalls[Kind][1]> {
+    request: ShareCoordinatorCalls[Kind][0],
+  ): Promise<ShareCoordinatorCalls[Kind][1]> {
     return this.#withRetries(() => this.#deps.coordinators.call(group, kind, request));
   }
 
@@ -277,7 +281,7 @@ export class ShareAdmin {
 
 function viewOf(
   jobs: UnfinishedJobs,
-  { offset: asked, offsets: several, limit = 0, from, state }: ShareQuery,
+  { offset: asked, offsets: several, limit = 0, from, state }: ShareGroupJobQuery,
   highWatermark: number,
 ): ShareLeaderView {
   const offsets =

@@ -1,10 +1,10 @@
 /** The dependencies that all share partitions of one broker use. */
 import type { Ports } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Now } from '@relevo/coordination/shard';
-import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
+import type { CoordinatorTime } from '@relevo/coordination/shard';
+import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -13,22 +13,22 @@ import type { QueueRateLimits } from '../rate/rate-limits.ts';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
-import type { ReadLimiter } from './read-limiter.ts';
-import type { LockWatcher } from './share-io.ts';
+import type { ShareReadLimiter } from './read-limiter.ts';
+import type { JobLockWatcher } from './share-io.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
 export interface ShareDeps extends Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'memory' | 'crc32c'
 > {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly producerIds: { take(kind: { isLasting: true }): Promise<{ readonly id: number }> };
   readonly coordinators: Pick<
-    Coordinators<ShareCalls>,
+    Coordinators<ShareCoordinatorCalls>,
     'call' | 'callHere' | 'callShard' | 'locate' | 'topic'
   >;
   readonly settingsOf: (group: string) => ShareSettings;
@@ -39,16 +39,16 @@ export interface ShareDeps extends Pick<
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
   readonly rateLimits: QueueRateLimits;
-  readonly lockWatchers: Set<LockWatcher>;
+  readonly lockWatchers: Set<JobLockWatcher>;
   readonly cache: BatchCache;
-  readonly reads: ReadLimiter;
+  readonly reads: ShareReadLimiter;
   /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */
   readonly readBytes: () => number;
   readonly deadLetterTopics: DeadLetterTopics;
   readonly shareMetrics: ShareMetrics;
 }
 
-export const nowOf = ({ clock }: ShareDeps): Now => ({
+export const readShareClocks = ({ clock }: ShareDeps): CoordinatorTime => ({
   monotonicMs: clock.monotonicMs(),
   wallMs: clock.wallMs(),
 });

@@ -4,42 +4,45 @@
  * that names the holder of records.
  */
 import type { CancelledJob, ClaimedJob } from '@relevo/client-core/work/leader-messages';
-import type { CopyLinks, ShareCalls } from '@relevo/coordination/shares/share-calls';
+import type {
+  FailedJobCopyLinks,
+  ShareCoordinatorCalls,
+} from '@relevo/coordination/shares/share-calls';
 import type { JobClaim, JobStatus } from '@relevo/coordination/shares/share-types';
-import type { ListedState } from '@relevo/domain/queue-headers';
+import type { ListableJobState } from '@relevo/domain/queue-headers';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
   AcknowledgeRequest,
-  AcquireOutcome,
-  AcquireRequest,
+  ShareAcquireOutcome,
+  ShareAcquireRequest,
   PeekedJob,
   ShareMember,
   SharePartitionDescription,
 } from '@relevo/node/peers/calls/queues';
-import type { LogQuery, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import type { LogLookupBase, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 
-export interface ShareStart extends PartitionAddress {
+export interface SharePartitionStartOffset extends PartitionAddress {
   readonly startOffset: number;
 }
 
 /** Narrows a list of jobs. Below `JOB_NAMES_LEVEL`, give only the state of unfinished jobs. */
 export interface JobSelection {
   /** Default: all unfinished jobs. */
-  readonly state?: ListedState | undefined;
+  readonly state?: ListableJobState | undefined;
   /** The lowest offset to list. */
   readonly from?: number | undefined;
 }
 
-export interface ClaimRequest extends ShareMember {
+export interface JobClaimRequest extends ShareMember {
   /** The partition, with the epoch of its new leader. */
-  readonly at: LogQuery;
+  readonly at: LogLookupBase;
   readonly jobs: readonly ClaimedJob[];
 }
 
 /** Why a leader cannot decide on a worker's claims now, or else the reason for each claim that it has refused. */
-export type ClaimOutcome = Refusal | ReadonlyMap<JobClaim, string>;
+export type JobClaimOutcome = Refusal | ReadonlyMap<JobClaim, string>;
 
-export interface LockWatcher {
+export interface JobLockWatcher {
   /** Called for each cancelled job that a member holds here, repeatedly until the job's lock ends. */
   cancelled(holder: ShareMember, job: CancelledJob): void;
   /** Called for each job that a member holds when a share partition with order per key stops serving. */
@@ -58,7 +61,7 @@ export interface ShareIo {
    * synchronously. The returned function cancels the wait, but `done` may still get records, which
    * the caller must deliver or give back. A member may have several requests at a time.
    */
-  acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void;
+  acquire(request: ShareAcquireRequest, done: (outcome: ShareAcquireOutcome) => void): () => void;
 
   /**
    * Applies all acknowledgements or none. They take effect within this call, so an `acquire` need not wait for `done`.
@@ -77,9 +80,9 @@ export interface ShareIo {
   releaseAll(member: ShareMember, partitions?: readonly PartitionAddress[]): void;
 
   /** Locks the jobs that a worker has from earlier leaders for it again. See `ClaimAnswer` in `queues.proto`. */
-  claim(request: ClaimRequest, done: (outcome: ClaimOutcome) => void): void;
+  claim(request: JobClaimRequest, done: (outcome: JobClaimOutcome) => void): void;
 
-  watchLocks(watcher: LockWatcher): void;
+  watchLocks(watcher: JobLockWatcher): void;
 
   /** Whether the job is locked for this member, in a share partition that is serving. */
   holds(holder: ShareMember, job: CancelledJob): boolean;
@@ -104,7 +107,7 @@ export interface ShareIo {
   cancel(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
 
   /** Lists the jobs that have failed for good, newest first. */
-  failed(query: ShareCalls['failed'][0]): Promise<ShareCalls['failed'][1]>;
+  failed(query: ShareCoordinatorCalls['failed'][0]): Promise<ShareCoordinatorCalls['failed'][1]>;
 
   /**
    * Lists up to `limit` (at most 1,000) offsets that the share group has not finished, lowest
@@ -119,13 +122,13 @@ export interface ShareIo {
   ): Promise<readonly PeekedJob[]>;
 
   /** Stores where the copies of failed jobs are. Call it only from `JOB_NAMES_LEVEL` on. */
-  link(links: CopyLinks): Promise<void>;
+  link(links: FailedJobCopyLinks): Promise<void>;
 
   /**
    * Sets the start offsets, and forgets all locks, attempts, delays and results of these partitions. The caller checks
    * that the group has no members.
    */
-  reset(group: string, starts: readonly ShareStart[]): Promise<void>;
+  reset(group: string, starts: readonly SharePartitionStartOffset[]): Promise<void>;
 
   /** Deletes the state of the group for these topics; default: for all. */
   delete(group: string, topicIds?: readonly string[]): Promise<void>;

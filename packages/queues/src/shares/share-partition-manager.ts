@@ -1,30 +1,30 @@
 /** The share partitions of the partitions that this broker leads. Each is loaded when it is first used. */
 import type { TimerHandle } from '@relevo/base/ports';
-import type { ReportSizes } from '@relevo/base/state-budgets';
+import type { ReportStateHeapBytes } from '@relevo/base/state-budgets';
 import { topicStateError } from '@relevo/controller/topics/topic-state';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
   AcknowledgeRequest,
-  AcquireOutcome,
-  AcquireRefusal,
-  AcquireRequest,
+  ShareAcquireOutcome,
+  ShareAcquireRefusal,
+  ShareAcquireRequest,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
 import type { HostedPartition, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
 import { PendingAcquire } from './acquisition.ts';
-import type { AcquireSource, AcquireSources } from './acquisition.ts';
+import type { ShareAcquireSource, PrioritizedAcquireSources } from './acquisition.ts';
 import { supportsJobControl } from './jobs-level.ts';
 import { topicAt } from './partition-leaders.ts';
 import {
   CLAIM_FIRST_REFUSAL,
-  LOADING_REFUSAL,
+  SHARE_STATE_LOADING_REFUSAL,
   NO_LEASE_REFUSAL,
   SHARE_CHECK_INTERVAL_MS,
   RunningSharePartition,
 } from './running-share-partition.ts';
 import type { ShareDeps } from './share-deps.ts';
-import type { ClaimOutcome, ClaimRequest } from './share-io.ts';
+import type { JobClaimOutcome, JobClaimRequest } from './share-io.ts';
 
 const SHARES_MAX = 20_000;
 const ACQUISITIONS_MAX = 100_000;
@@ -44,7 +44,7 @@ const OVERLOADED: Refusal = {
 
 export class SharePartitionManager {
   readonly #deps: ShareDeps;
-  readonly #reportSizes: ReportSizes;
+  readonly #reportSizes: ReportStateHeapBytes;
   /** The share partitions of the current leader epochs, by partition and group. */
   readonly #shares = new Map<HostedPartition, Map<string, RunningSharePartition>>();
   /**
@@ -113,7 +113,7 @@ export class SharePartitionManager {
     return share.jobs !== undefined;
   }
 
-  acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
+  acquire(request: ShareAcquireRequest, done: (outcome: ShareAcquireOutcome) => void): () => void {
     const acquisition = new PendingAcquire(
       request,
       this.#sourcesOf(request),
@@ -145,10 +145,10 @@ export class SharePartitionManager {
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }
 
-  claim(request: ClaimRequest, done: (outcome: ClaimOutcome) => void): void {
+  claim(request: JobClaimRequest, done: (outcome: JobClaimOutcome) => void): void {
     const { group, at } = request;
-    const answer = (outcome: ClaimOutcome): void => {
-      if (!('code' in outcome) || outcome === LOADING_REFUSAL) return done(outcome);
+    const answer = (outcome: JobClaimOutcome): void => {
+      if (!('code' in outcome) || outcome === SHARE_STATE_LOADING_REFUSAL) return done(outcome);
       const code = this.#vouchesFor(request) ? 'LEADER_NOT_AVAILABLE' : 'NOT_LEADER_OR_FOLLOWER';
       done({ code, message: outcome.message });
     };
@@ -161,7 +161,7 @@ export class SharePartitionManager {
    * Whether a worker may go on with jobs whose claim cannot be decided yet. In a key-ordered queue,
    * this broker must know of no leader that has begun its wait for claims, not even itself.
    */
-  #vouchesFor({ group, at }: ClaimRequest): boolean {
+  #vouchesFor({ group, at }: JobClaimRequest): boolean {
     const { settingsOf, image, partitions, deliveryLease } = this.#deps;
     if (settingsOf(group).ordering !== 'key') return true;
     const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch ?? Infinity;
@@ -238,11 +238,11 @@ export class SharePartitionManager {
     return topicStateError(this.#deps.image(), topicId, 'progress', action);
   }
 
-  #sourcesOf({ group, partitions }: AcquireRequest): AcquireSources {
-    const refusals: AcquireRefusal[] = [];
+  #sourcesOf({ group, partitions }: ShareAcquireRequest): PrioritizedAcquireSources {
+    const refusals: ShareAcquireRefusal[] = [];
     const seen = new Set<RunningSharePartition>();
     const levels = partitions.map((level) => {
-      const sources: AcquireSource[] = [];
+      const sources: ShareAcquireSource[] = [];
       for (const at of level) {
         const share =
           this.#acquisitions.size < ACQUISITIONS_MAX

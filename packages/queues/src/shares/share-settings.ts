@@ -1,10 +1,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
-import type { ShareRules } from '@relevo/coordination/shares/share-rules';
-import type { LogQuery, OffsetQuery } from '@relevo/replicas/partition-io';
+import type { ShareDeliveryRules } from '@relevo/coordination/shares/share-rules';
+import type { LogLookupBase, OffsetQuery } from '@relevo/replicas/partition-io';
 import type { ShareDeps } from './share-deps.ts';
 
-export const shareDeliveryRules = (settings: ShareSettings): ShareRules => ({
+export const shareDeliveryRules = (settings: ShareSettings): ShareDeliveryRules => ({
   lockDurationMs: settings.recordLockDurationMs,
   deliveryCountLimit: settings.deliveryCountLimit,
   locksMax: settings.partitionMaxRecordLocks,
@@ -21,7 +21,7 @@ export const readIsolationOf = ({ isolationLevel }: ShareSettings): 'stable' | '
 /** Where the group starts if it has never read the partition (`share.auto.offset.reset`). */
 export async function initialShareOffset(
   group: string,
-  at: LogQuery,
+  at: LogLookupBase,
   deps: ShareDeps,
 ): Promise<number> {
   // Refresh the metadata: `share.auto.offset.reset` may just have been set through another broker.

@@ -7,9 +7,9 @@ import type { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type {
   JobEvent,
-  OpenedState,
+  OpenedShareState,
   SharePartitionId,
-  StateWriter,
+  ShareStateWriter,
 } from '@relevo/coordination/shares/share-calls';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { isFenced, retryWhile } from '@relevo/node/coordinators/retries';
@@ -52,7 +52,7 @@ export class ShareStateStore {
   readonly #deps: ShareDeps;
   readonly #events: ShareStateStoreEvents;
   readonly #callers: Caller[] = [];
-  #writer: StateWriter;
+  #writer: ShareStateWriter;
   /** The sequence number of the last write that was started. */
   #sequence = 0;
   #calledMs = 0;
@@ -95,7 +95,7 @@ export class ShareStateStore {
   async open(
     startOffset: number | undefined,
     shouldContinue: () => boolean,
-  ): Promise<OpenedState | undefined> {
+  ): Promise<OpenedShareState | undefined> {
     const { coordinators, clock } = this.#deps;
     const { group } = this.#writer;
     const { state } = await retryWhile(this.#deps, shouldContinue, () =>

@@ -2,7 +2,7 @@
  * The options, dependencies and helpers shared by a broker's code for tiered storage and backups.
  */
 import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
-import type { NewObject, ArchiveObjects } from '@relevo/archive/archive-objects';
+import type { UnstoredArchiveObject, ArchiveObjects } from '@relevo/archive/archive-objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
 import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
@@ -67,7 +67,7 @@ export interface ArchiveParts extends ArchiveEnvironment {
    * Uploads an object within the broker's rate limit. Rejects if this node's object store is not
    * that of its cluster.
    */
-  readonly put: (object: NewObject) => Promise<void>;
+  readonly put: (object: UnstoredArchiveObject) => Promise<void>;
   /**
    * Asks the controller to record which of a partition's records are in the object store. Resolves
    * when the outcome is known or the broker stops. See `ArchivePointerCommits.propose`.
@@ -80,7 +80,7 @@ export interface ArchiveParts extends ArchiveEnvironment {
  * the log ends before the uploaded records do, or has different records at their offsets, as after
  * an unclean election.
  */
-export function isConsistentWithUploads(partition: Partition, pointer: ArchivePointer): boolean {
+export function isLogConsistentWithArchive(partition: Partition, pointer: ArchivePointer): boolean {
   const { manifest, endOffset, lastEpoch } = pointer;
   if (partition.logEndOffset < endOffset) return false;
   if (manifest === undefined || endOffset <= partition.localLogStartOffset) return true;

@@ -3,9 +3,9 @@
  * schedules the uploads and remote retention of each leader. See packages/archive/README.md.
  */
 import { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
-import { PendingLoad, untilLoaded } from '@relevo/archive/loading';
+import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from '@relevo/archive/loading';
 import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/archive-objects';
-import type { NewObject } from '@relevo/archive/archive-objects';
+import type { UnstoredArchiveObject } from '@relevo/archive/archive-objects';
 import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { RemoteLogs, sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
@@ -17,14 +17,14 @@ import { route } from '@relevo/base/ports';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
 import type { BrokerUploads, RepairedUploads, TopicUploads } from '@relevo/rpc/gen/cluster/archive';
 import type { DamagedSpan } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import type { BackgroundWork } from '../idle-replica-suspender.ts';
+import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
 import { RestorePointUploads } from './restore-point-uploads.ts';
 import { ArchivePointerCommits } from './archive-pointer-commits.ts';
@@ -36,7 +36,7 @@ import type { RemoteRetentionCallbacks } from './remote-retention.ts';
 import { UploadVerifier } from './upload-verifier.ts';
 import type { UploadVerifierDeps } from './upload-verifier.ts';
 import { UploadPurger } from './upload-purger.ts';
-import { Uploader, withStartOffset } from './uploader.ts';
+import { PartitionArchiveUploader, uploadedLogWithStartOffset } from './uploader.ts';
 
 const TICK_MS = 500;
 const RANGES_AT_ONCE = 4;
@@ -57,7 +57,7 @@ export interface BrokerArchiveDeps
 }
 
 interface Led {
-  readonly uploader: Uploader;
+  readonly uploader: PartitionArchiveUploader;
   readonly retention: RemoteRetention;
   readonly refresh: UploadPurger;
   readonly checks: UploadVerifier;
@@ -75,14 +75,14 @@ interface Led {
 
 /** A recurring background job of one partition, such as uploading. It backs off after failures. */
 interface Loop {
-  readonly uploader: Uploader;
+  readonly uploader: PartitionArchiveUploader;
   readonly isDue: () => boolean;
   readonly run: () => Promise<void>;
   isBusy?: boolean;
   failure?: { count: number; message: string; retryMs: number } | undefined;
 }
 
-export class BrokerArchive implements BackgroundWork {
+export class BrokerArchive implements ReplicaBackgroundWork {
   readonly reads: RemoteReads;
   readonly storeLoads: RemoteLogLoader;
   readonly points: RestorePointUploads;
@@ -205,10 +205,12 @@ export class BrokerArchive implements BackgroundWork {
 
   /**
    * Whether the partition's log start for clients is kept in the cluster metadata (its archive
-   * pointer), as for tiered logs, instead of in the local log. See `Uploader.startsInPointer`.
+   * pointer), as for tiered logs, instead of in the local log. See `PartitionArchiveUploader.startsInPointer`.
    */
   startsInPointer(partition: Partition): boolean {
-    return this.#find(partition)?.uploader.startsInPointer ?? hasRemotePart(partition.pointer);
+    return (
+      this.#find(partition)?.uploader.startsInPointer ?? hasRemoteOnlyRecords(partition.pointer)
+    );
   }
 
   /**
@@ -262,15 +264,15 @@ export class BrokerArchive implements BackgroundWork {
     if (this.points.limitOf(partition) < Infinity) return this.points.readBeforeDeletion(partition);
     if (!this.startsInPointer(partition)) return undefined;
     return this.#of(partition).uploader.commit((pointer) =>
-      hasRemotePart(pointer) ? withStartOffset(pointer, offset) : undefined,
+      hasRemoteOnlyRecords(pointer) ? uploadedLogWithStartOffset(pointer, offset) : undefined,
     );
   }
 
   /** Returns a copy of some uploaded batches, beginning with the one that contains `offset`. */
   batchesFrom({ pointer }: Partition, offset: number): Promise<Uint8Array> {
-    return untilLoaded(() => {
+    return untilLoadedFromObjectStore(() => {
       const block = this.#parts.remote.block(pointer, offset);
-      return block instanceof PendingLoad
+      return block instanceof PendingObjectStoreLoad
         ? block
         : new Uint8Array(sliceBatches(block.batches, offset));
     });
@@ -359,7 +361,7 @@ export class BrokerArchive implements BackgroundWork {
     return this.#of(partition).uploader.dueBytes(stableEndOf(partition));
   }
 
-  async #putObject(object: NewObject): Promise<void> {
+  async #putObject(object: UnstoredArchiveObject): Promise<void> {
     const { catalog, objects } = this.#parts;
     const [generation = ''] = object.key.split('/');
     if (generation !== this.#validatedFolder) await catalog.checkRegistered(generation);
@@ -424,7 +426,7 @@ export class BrokerArchive implements BackgroundWork {
     const known = this.#find(partition);
     if (known !== undefined) return known;
     const role = defined(partition.leader, 'the leadership of an upload');
-    const uploader = new Uploader(partition, role, this.#parts);
+    const uploader = new PartitionArchiveUploader(partition, role, this.#parts);
     const checks = new UploadVerifier(uploader, this.#parts);
     const led: Led = {
       uploader,

@@ -19,9 +19,12 @@ import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { manifestListsRewound } from '@relevo/controller/mirrors/rewinds';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { decodeSnapshot, encodeSnapshot } from '@relevo/log/producers/producer-snapshot';
+import {
+  decodeProducerSnapshot,
+  encodeProducerSnapshot,
+} from '@relevo/log/producers/producer-snapshot';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
-import { patchBatch } from '@relevo/record/batch-header';
+import { patchBaseOffsetAndEpoch } from '@relevo/record/batch-header';
 import { encodeControlBatch } from '@relevo/record/control-batch';
 import { ManifestCodec, PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
@@ -31,9 +34,9 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
 import { appendFromLeader } from '../replication/leader-parts.ts';
-import { isConsistentWithUploads } from './archive-parts.ts';
+import { isLogConsistentWithArchive } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
-import { truncateUploads } from './rewound-uploads.ts';
+import { truncateArchivedLog } from './rewound-uploads.ts';
 
 const AT_ONCE = 16;
 const RETRY_MS = 1000;
@@ -101,7 +104,7 @@ export class RemoteLogLoader {
       try {
         if (manifestListsRewound(partition.pointer))
           await this.#slots.run(() =>
-            truncateUploads(this.#deps, partition, storeLoad.leaderEpoch),
+            truncateArchivedLog(this.#deps, partition, storeLoad.leaderEpoch),
           );
         await this.#slots.run(() => this.#fill(partition, log));
         // Sync outside `#slots`, which limits the concurrent loads, so that many logs can share one
@@ -185,7 +188,7 @@ export class RemoteLogLoader {
         { producerId, producerEpoch: epoch, timestampMs: outcomes.timeMs },
         crc32c,
       );
-      patchBatch(marker, 0, { baseOffset: log.logEndOffset, leaderEpoch });
+      patchBaseOffsetAndEpoch(marker, 0, { baseOffset: log.logEndOffset, leaderEpoch });
       log.appendAsFollower(marker, clock.wallMs());
     }
   }
@@ -193,7 +196,7 @@ export class RemoteLogLoader {
   async #restartAfter(partition: Partition, pointer: ArchivePointer, log: OwnLog): Promise<void> {
     const { objects, crc32c, logger } = this.#deps;
     const root = await objects.decode(pointer.manifest, ManifestCodec);
-    const known = decodeSnapshot(await objects.read(root.producers), crc32c) ?? [];
+    const known = decodeProducerSnapshot(await objects.read(root.producers), crc32c) ?? [];
     // Mark all producers' transactions as closed. The object store already records whether each
     // uploaded transaction was aborted, and no marker will arrive to close one in the new, empty
     // log.
@@ -203,10 +206,13 @@ export class RemoteLogLoader {
       endedAt: log().logEndOffset,
       startsAt: pointer.endOffset,
     });
-    log().truncateFullyAndStartAt(pointer.endOffset as Offset, encodeSnapshot(producers, crc32c));
+    log().truncateFullyAndStartAt(
+      pointer.endOffset as Offset,
+      encodeProducerSnapshot(producers, crc32c),
+    );
     partition.logLoaded();
   }
 }
 
 const lacksUploads = (partition: Partition): boolean =>
-  partition.pointer.isTiered && !isConsistentWithUploads(partition, partition.pointer);
+  partition.pointer.isTiered && !isLogConsistentWithArchive(partition, partition.pointer);

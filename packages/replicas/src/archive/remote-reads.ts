@@ -2,14 +2,14 @@
  * Reads and lookups for the offsets of a partition that are only in the object store. All may fail
  * with a StoreError.
  */
-import { PendingLoad, untilLoaded } from '@relevo/archive/loading';
-import { isMissingOrDamaged } from '@relevo/archive/archive-objects';
+import { PendingObjectStoreLoad, untilLoadedFromObjectStore } from '@relevo/archive/loading';
+import { isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
 import type { BatchBlock } from '@relevo/archive/range-writer';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogs } from '@relevo/archive/remote-logs';
 import { ApiError } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { LeaderEpochCache } from '@relevo/log/files/leader-epoch-cache';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
@@ -30,12 +30,12 @@ export class RemoteReads {
    * Returns the cached block that contains `offset`, or starts to load it, and reads ahead. Copy
    * its bytes before any `await`, because their memory is reused.
    */
-  blockAt(partition: Partition, offset: number): BatchBlock | PendingLoad {
+  blockAt(partition: Partition, offset: number): BatchBlock | PendingObjectStoreLoad {
     try {
       return this.#remote.block(partition.pointer, offset, partition);
     } catch (error) {
       const span = { startOffset: offset, endOffset: offset + 1, bytes: 0 };
-      if (isMissingOrDamaged(error))
+      if (isObjectMissingOrDamaged(error))
         this.#reportDamage(partition, { ...span, problem: error.message });
       throw error;
     }
@@ -43,9 +43,9 @@ export class RemoteReads {
 
   /** Returns a copy of the uploaded batch that contains `offset`. */
   batchAt({ pointer }: Partition, offset: number): Promise<BatchBlock> {
-    return untilLoaded(() => {
+    return untilLoadedFromObjectStore(() => {
       const block = this.#remote.block(pointer, offset);
-      if (block instanceof PendingLoad) return block;
+      if (block instanceof PendingObjectStoreLoad) return block;
       return { ...block, batches: sliceBatches(block.batches, offset, { maxBytes: 0 }).slice() };
     });
   }
@@ -67,7 +67,8 @@ export class RemoteReads {
     const searchedBelow = isRemote
       ? Math.max(pointer.endOffset, localLogStartOffset)
       : localLogStartOffset;
-    const hasSkipped = hasRemotePart(partition.pointer) && log.localLogStartOffset > searchedBelow;
+    const hasSkipped =
+      hasRemoteOnlyRecords(partition.pointer) && log.localLogStartOffset > searchedBelow;
     if (hasSkipped || (found?.offset ?? logStartOffset) < logStartOffset)
       throw new ApiError(
         'OFFSET_NOT_AVAILABLE',
@@ -86,7 +87,7 @@ export class RemoteReads {
    * Returns where a leader epoch ends. Epochs from before the local log start are looked up in the
    * manifest, because the local log has forgotten them.
    */
-  endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | PendingLoad {
+  endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | PendingObjectStoreLoad {
     const { manifest, isTiered, lastEpoch, endOffset } = partition.pointer;
     const local = partition.endOffsetForEpoch(epoch);
     if (
@@ -97,7 +98,7 @@ export class RemoteReads {
     )
       return local;
     const root = this.#remote.peekPage(manifest);
-    if (root instanceof PendingLoad) return root;
+    if (root instanceof PendingObjectStoreLoad) return root;
     // Safe cast: the epochs were taken from batches, and the manifest has passed its checksum.
     const epochs = LeaderEpochCache.of(root.epochs as readonly EpochEntry[]);
     return epochs.endOffset(epoch, endOffset as Offset);

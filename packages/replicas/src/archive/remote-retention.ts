@@ -4,12 +4,12 @@
  * log, `retention.ms` and `retention.bytes` apply. If the objects are just a backup of an untiered
  * log, they expire when their records are deleted from the local log.
  */
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveParts } from './archive-parts.ts';
-import { withStartOffset } from './uploader.ts';
-import type { Uploader } from './uploader.ts';
+import { uploadedLogWithStartOffset } from './uploader.ts';
+import type { PartitionArchiveUploader } from './uploader.ts';
 
 /** The most offset ranges in the object store (one per upload) that a run of retention examines. */
 const RANGES_MAX = 100_000;
@@ -32,7 +32,7 @@ export class RemoteRetention {
    * kept because consumer groups have not read them yet.
    */
   keptBytes = 0;
-  readonly #uploader: Uploader;
+  readonly #uploader: PartitionArchiveUploader;
   readonly #parts: Pick<ArchiveParts, 'expiry' | 'remote'>;
   /**
    * Caches the partition's oldest offset range in the object store, which saves a request in each
@@ -40,7 +40,7 @@ export class RemoteRetention {
    */
   #oldestRange: { readonly from: number; readonly range: Range } | undefined;
 
-  constructor(uploader: Uploader, parts: Pick<ArchiveParts, 'expiry' | 'remote'>) {
+  constructor(uploader: PartitionArchiveUploader, parts: Pick<ArchiveParts, 'expiry' | 'remote'>) {
     this.#uploader = uploader;
     this.#parts = parts;
   }
@@ -56,7 +56,8 @@ export class RemoteRetention {
   /** The date of the oldest upload that retention judges by age, or -1 if none is known. */
   get oldestEndsMs(): number {
     const { pointer } = this.#uploader.partition;
-    if (!hasRemotePart(pointer) || this.#oldestRange?.from !== pointer.startOffset) return -1;
+    if (!hasRemoteOnlyRecords(pointer) || this.#oldestRange?.from !== pointer.startOffset)
+      return -1;
     return this.#oldestRange.range.endsMs;
   }
 
@@ -65,7 +66,7 @@ export class RemoteRetention {
     if (this.isDue) return 0;
     const { pointer, log } = this.#uploader.partition;
     const { retentionMs } = log.config;
-    if (this.#oldestRange === undefined || !hasRemotePart(pointer) || retentionMs < 0)
+    if (this.#oldestRange === undefined || !hasRemoteOnlyRecords(pointer) || retentionMs < 0)
       return Infinity;
     return retentionMs - this.#ageMs(this.#oldestRange.range);
   }
@@ -73,7 +74,7 @@ export class RemoteRetention {
   /**
    * Applies retention to the partition's records in the object store: raises their start offset in
    * the metadata past the uploads that exceed the retention limits. Call it within
-   * `Uploader.exclusively`.
+   * `PartitionArchiveUploader.exclusively`.
    */
   async run(
     { holdNow, deleted }: RemoteRetentionCallbacks,
@@ -108,7 +109,7 @@ export class RemoteRetention {
       }
       this.keptBytes = Math.max(0, bytes - leftBytes);
       if (from === pointer.startOffset && bytes === pointer.bytes) return undefined;
-      return { ...withStartOffset(pointer, from), bytes };
+      return { ...uploadedLogWithStartOffset(pointer, from), bytes };
     });
     this.#oldestRange = oldest;
     if (
@@ -121,7 +122,7 @@ export class RemoteRetention {
 
   #isExpired(range: Range, spareBytes: number): boolean {
     const { pointer, log } = this.#uploader.partition;
-    if (!hasRemotePart(pointer)) return range.endOffset <= log.localLogStartOffset;
+    if (!hasRemoteOnlyRecords(pointer)) return range.endOffset <= log.localLogStartOffset;
     const { retentionMs } = log.config;
     return spareBytes >= range.bytes || (retentionMs >= 0 && this.#ageMs(range) > retentionMs);
   }

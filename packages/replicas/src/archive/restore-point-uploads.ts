@@ -14,7 +14,7 @@ import { tailsFolder, uniqueObjectKey } from '@relevo/archive/keys';
 import { totalEntryBytes } from '@relevo/archive/manifest';
 import { inParallel, storeUnavailableError } from '@relevo/archive/archive-objects';
 import { createRateLimiter } from '@relevo/archive/rate-limit';
-import { BackupTailWriter, reusedBlocks } from '@relevo/archive/tails';
+import { BackupTailWriter, reusedBackupBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
 import { withConnectLatency } from '@relevo/base/connect-latency';
 import { sleep } from '@relevo/base/sleep';
@@ -22,7 +22,7 @@ import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
-import type { Uploader } from './uploader.ts';
+import type { PartitionArchiveUploader } from './uploader.ts';
 import { WATERMARK_PAUSE_MAX_MS } from '../high-watermark-pauses.ts';
 
 const IMAGE_POLL_MS = 10;
@@ -46,7 +46,7 @@ const YIELD_MS = 2000;
  * point.
  */
 interface Mark {
-  readonly uploader: Uploader;
+  readonly uploader: PartitionArchiveUploader;
   readonly leaderEpoch: number;
   readonly end: number;
   readonly stable: number;
@@ -78,18 +78,18 @@ interface EarlierTail extends PartitionBackup {
 
 export class RestorePointUploads {
   readonly #parts: ArchiveParts;
-  readonly #uploaderOf: (partition: Partition) => Uploader;
+  readonly #uploaderOf: (partition: Partition) => PartitionArchiveUploader;
   /**
    * What earlier backups have uploaded of each partition, so that the next backup can reuse it. Up
    * to two are kept: the latest backup, which may have failed, and the last successful one before
    * it.
    */
-  readonly #earlierUploads = new WeakMap<Uploader, readonly EarlierTail[]>();
+  readonly #earlierUploads = new WeakMap<PartitionArchiveUploader, readonly EarlierTail[]>();
   #prepared = '';
   #attempt: Attempt | undefined;
   #endHold: (() => void) | undefined;
 
-  constructor(parts: ArchiveParts, uploaderOf: (partition: Partition) => Uploader) {
+  constructor(parts: ArchiveParts, uploaderOf: (partition: Partition) => PartitionArchiveUploader) {
     this.#parts = parts;
     this.#uploaderOf = uploaderOf;
   }
@@ -246,7 +246,7 @@ export class RestorePointUploads {
     const usable = isContinued
       ? earlier.tail.filter(({ endOffset }) => endOffset > manifestEnd)
       : [];
-    const tail = reusedBlocks(usable, end);
+    const tail = reusedBackupBlocks(usable, end);
     const from = Math.max(tail.at(-1)?.endOffset ?? manifestEnd, log.localLogStartOffset);
     for (let offset = from; offset < end; check()) {
       const block = await tails.add(topicId, await uploader.read(offset, end));

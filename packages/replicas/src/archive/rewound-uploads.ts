@@ -10,7 +10,7 @@ import { emptyUploadedLog } from './uploader.ts';
 import type { UploadedLog } from './uploader.ts';
 
 /** Removes truncated records from the index of a partition's uploads. Call it before the replica leads. */
-export async function truncateUploads(
+export async function truncateArchivedLog(
   parts: ArchiveParts,
   partition: Partition,
   leaderEpoch: number,

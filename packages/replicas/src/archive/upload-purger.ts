@@ -3,16 +3,16 @@
  * `backup.retention.ms`. Objects are immutable, so they would otherwise keep records that
  * compaction has removed, and the oldest object would keep records below the log start.
  */
-import { firstOffsetOfKey } from '@relevo/archive/keys';
-import { isMissingOrDamaged } from '@relevo/archive/archive-objects';
-import { firstDamage } from '@relevo/archive/verify-upload';
+import { firstOffsetOfObjectKey } from '@relevo/archive/keys';
+import { isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
+import { firstUploadDamage } from '@relevo/archive/verify-upload';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { UploadVerifierDeps } from './upload-verifier.ts';
-import { withStartOffset } from './uploader.ts';
-import type { Uploader } from './uploader.ts';
+import { uploadedLogWithStartOffset } from './uploader.ts';
+import type { PartitionArchiveUploader } from './uploader.ts';
 
 export class UploadPurger {
-  readonly #uploader: Uploader;
+  readonly #uploader: PartitionArchiveUploader;
   readonly #parts: UploadVerifierDeps;
   /** The wall time at which deleted records were last purged from the partition's data in the object store. */
   #lastPurgeMs = 0;
@@ -21,7 +21,7 @@ export class UploadPurger {
   /** A jitter factor between 0.75 and 1 for the interval, so that partitions do not all upload at once. */
   readonly #jitterFactor: number;
 
-  constructor(uploader: Uploader, parts: UploadVerifierDeps) {
+  constructor(uploader: PartitionArchiveUploader, parts: UploadVerifierDeps) {
     this.#uploader = uploader;
     this.#parts = parts;
     this.#jitterFactor = 1 - (parts.crc32c(utf8Encode(uploader.partition.name)) % 250) / 1000;
@@ -39,17 +39,17 @@ export class UploadPurger {
       : Infinity;
   }
 
-  /** Purges deleted records from the partition's uploads. The caller must hold the `Uploader.exclusively` lock. */
+  /** Purges deleted records from the partition's uploads. The caller must hold the `PartitionArchiveUploader.exclusively` lock. */
   async run(): Promise<void> {
     const { clock, reportDamage } = this.#parts;
     const beganMs = clock.wallMs();
     try {
       this.#lastPurgeMs = (await this.#purge()) ?? beganMs;
     } catch (error) {
-      if (!isMissingOrDamaged(error)) throw error;
+      if (!isObjectMissingOrDamaged(error)) throw error;
       const { partition } = this.#uploader;
       if (!partition.pointer.isTiered) return this.#uploader.restartBackup();
-      const damage = await firstDamage(this.#parts, partition.pointer.manifest, {
+      const damage = await firstUploadDamage(this.#parts, partition.pointer.manifest, {
         startOffset: partition.pointer.startOffset,
         endOffset: Math.max(this.#firstRangeEnd, partition.pointer.startOffset + 1),
       });
@@ -66,7 +66,7 @@ export class UploadPurger {
     // Use the log's own start offset. The one stored for the uploads may lag behind it.
     const pointer = {
       ...partition.pointer,
-      ...withStartOffset(partition.pointer, partition.logStartOffset),
+      ...uploadedLogWithStartOffset(partition.pointer, partition.logStartOffset),
     };
     const { refreshedMs = 0 } = pointer.manifest ? await remote.page(pointer.manifest) : {};
     if (this.#msUntilPurge(refreshedMs) > 0) return refreshedMs;
@@ -76,7 +76,7 @@ export class UploadPurger {
     // The index of the uploads is stored in an object that may also hold records. Find the offset
     // of its first record: if that is deleted, the index must move so that the object can be
     // removed.
-    const rootFrom = pointer.manifest ? firstOffsetOfKey(pointer.manifest.key) : Infinity;
+    const rootFrom = pointer.manifest ? firstOffsetOfObjectKey(pointer.manifest.key) : Infinity;
     if (this.#mayHoldCompacted) await uploader.restartBackup();
     else if (
       first.done !== true &&

@@ -4,14 +4,14 @@
  * Followers delete only what their leader has deleted.
  */
 import { storeUnavailableError } from '@relevo/archive/archive-objects';
-import { firstDamage } from '@relevo/archive/verify-upload';
-import type { VerifiedSpan } from '@relevo/archive/verify-upload';
+import { firstUploadDamage } from '@relevo/archive/verify-upload';
+import type { VerifiedUploadSpan } from '@relevo/archive/verify-upload';
 import { Semaphore } from '@relevo/base/semaphore';
-import { supportsStoreUpkeep } from '@relevo/controller/cluster/features';
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { supportsObjectStoreUpkeep } from '@relevo/controller/cluster/features';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
-import type { Uploader } from './uploader.ts';
+import type { PartitionArchiveUploader } from './uploader.ts';
 
 /** Uploaded segments are verified and then deleted locally in steps of this size, to free disk space early. */
 const STEP_BYTES = 64 * 1024 * 1024;
@@ -20,7 +20,7 @@ export interface UploadVerifierDeps extends ArchiveParts {
   readonly applyRetention: (partition: Partition) => void;
   /** Returns the offset up to which the partition's records may currently be uploaded. */
   readonly uploadLimitOf: (partition: Partition) => number;
-  readonly reportDamage: (partition: Partition, damage: VerifiedSpan) => void;
+  readonly reportDamage: (partition: Partition, damage: VerifiedUploadSpan) => void;
 }
 
 export class UploadVerifier {
@@ -28,12 +28,12 @@ export class UploadVerifier {
   verifiedUpTo = 0;
   /** The size of the segments that local retention would delete once their uploads are verified. */
   bytesAwaitingVerification = 0;
-  readonly #uploader: Uploader;
+  readonly #uploader: PartitionArchiveUploader;
   readonly #deps: UploadVerifierDeps;
   readonly #turns = new Semaphore(1);
   #damage: string | undefined;
 
-  constructor(uploader: Uploader, deps: UploadVerifierDeps) {
+  constructor(uploader: PartitionArchiveUploader, deps: UploadVerifierDeps) {
     this.#uploader = uploader;
     this.#deps = deps;
   }
@@ -114,14 +114,14 @@ export class UploadVerifier {
   }
 
   /** Replaces a damaged offset range in the object store with the records from the local log. */
-  #uploadAgain({ startOffset, endOffset, problem: why }: VerifiedSpan): Promise<void> {
+  #uploadAgain({ startOffset, endOffset, problem: why }: VerifiedUploadSpan): Promise<void> {
     const uploader = this.#uploader;
     const { partition } = uploader;
     const { image, logger, uploadLimitOf } = this.#deps;
     return uploader.exclusively(async () => {
       const { pointer, localLogStartOffset, name } = partition;
-      if (!hasRemotePart(pointer)) return;
-      if (!supportsStoreUpkeep(image()))
+      if (!hasRemoteOnlyRecords(pointer)) return;
+      if (!supportsObjectStoreUpkeep(image()))
         throw storeUnavailableError(`${why}, or upgrade all nodes, which then repair it`);
       const from = Math.max(Math.min(startOffset, pointer.endOffset), localLogStartOffset);
       const upTo = uploadLimitOf(partition);
@@ -134,10 +134,10 @@ export class UploadVerifier {
     });
   }
 
-  async #check(from: number, endOffset: number): Promise<VerifiedSpan | undefined> {
+  async #check(from: number, endOffset: number): Promise<VerifiedUploadSpan | undefined> {
     const { manifest, startOffset } = this.#uploader.partition.pointer;
     const span = { startOffset: Math.max(from, startOffset), endOffset };
-    const damage = await firstDamage(this.#deps, manifest, span);
+    const damage = await firstUploadDamage(this.#deps, manifest, span);
     this.#uploader.checkLeads();
     return damage;
   }
@@ -146,7 +146,7 @@ export class UploadVerifier {
   #nextVerifyEnd(): number {
     const { log, pointer } = this.#uploader.partition;
     let end = 0;
-    let leftBytes = hasRemotePart(pointer)
+    let leftBytes = hasRemoteOnlyRecords(pointer)
       ? Math.min(this.bytesAwaitingVerification, STEP_BYTES)
       : 0;
     if (leftBytes === 0) return end;

@@ -9,32 +9,32 @@ import { totalEntryBytes } from '@relevo/archive/manifest';
 import {
   concatManifests,
   manifestSuffix,
-  trimFirstRange,
+  trimOldestUploadedRange,
   truncatedManifestRoot,
-  withoutLostProducers,
+  withoutLostProducerSnapshot,
 } from '@relevo/archive/manifest-edits';
 import {
-  isMissingOrDamaged,
+  isObjectMissingOrDamaged,
   storeUnavailableError,
-  undefinedIfLost,
+  undefinedIfObjectLost,
 } from '@relevo/archive/archive-objects';
-import { BLOCK_BYTES, RangeWriter } from '@relevo/archive/range-writer';
+import { ARCHIVE_BLOCK_BYTES, ArchiveRangeWriter } from '@relevo/archive/range-writer';
 import type { BatchBlock } from '@relevo/archive/range-writer';
 import type { OffsetSpan } from '@relevo/archive/verify-upload';
 import { assert, defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { Semaphore } from '@relevo/base/semaphore';
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { LogError } from '@relevo/log/files/log-error';
 import { endOffsetOf } from '@relevo/record/validate';
 import { manifest as emptyManifest } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { LeaderRole } from '../leader-role.ts';
-import { estimateBytesFrom } from '../log-sizes.ts';
+import { estimateLogBytesFromOffset } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
-import { isConsistentWithUploads } from './archive-parts.ts';
+import { isLogConsistentWithArchive } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 
 /**
@@ -53,7 +53,7 @@ export type UploadedLog = Pick<
   'manifest' | 'startOffset' | 'endOffset' | 'lastEpoch' | 'bytes'
 >;
 
-export class Uploader {
+export class PartitionArchiveUploader {
   readonly partition: Partition;
   /** The error message, while the partition's index in the object store is missing or damaged. */
   lostManifest: string | undefined;
@@ -88,7 +88,7 @@ export class Uploader {
    * tiered logs. It must then be advanced there instead of in the local log.
    */
   get startsInPointer(): boolean {
-    return this.#isTiering || hasRemotePart(this.partition.pointer);
+    return this.#isTiering || hasRemoteOnlyRecords(this.partition.pointer);
   }
 
   /** The offset at which the upload in progress ends, or Infinity if nothing is being uploaded. */
@@ -104,14 +104,16 @@ export class Uploader {
   get uploaded(): UploadedLog {
     const { partition } = this;
     const { pointer, log, logStartOffset } = partition;
-    if (hasRemotePart(pointer)) return pointer;
+    if (hasRemoteOnlyRecords(pointer)) return pointer;
     const fits =
       pointer.manifest !== undefined &&
       pointer.endOffset > logStartOffset &&
-      isConsistentWithUploads(partition, pointer) &&
+      isLogConsistentWithArchive(partition, pointer) &&
       this.removedBelow <= pointer.endOffset &&
       !(log.config.isCompacted && pointer.bytes > 2 * log.sizeBytes);
-    return fits ? withStartOffset(pointer, logStartOffset) : emptyUploadedLog(logStartOffset);
+    return fits
+      ? uploadedLogWithStartOffset(pointer, logStartOffset)
+      : emptyUploadedLog(logStartOffset);
   }
 
   /**
@@ -148,7 +150,7 @@ export class Uploader {
     this.#waitingSinceMs ??= nowMs;
     const bytes = Math.max(
       1,
-      estimateBytesFrom(partition, from) - estimateBytesFrom(partition, upTo),
+      estimateLogBytesFromOffset(partition, from) - estimateLogBytesFromOffset(partition, upTo),
     );
     // Upload as soon as a closed segment has records that are not uploaded. Local retention may
     // have rolled the segment in order to delete it, and cannot do so before the upload.
@@ -199,9 +201,9 @@ export class Uploader {
         (--rangesLeft > 0 && this.#fillsRange(after.endOffset, upTo))
       );
     } catch (error) {
-      if (isMissingOrDamaged(error) && hasRemotePart(partition.pointer))
+      if (isObjectMissingOrDamaged(error) && hasRemoteOnlyRecords(partition.pointer))
         this.lostManifest = error.message;
-      else if (isMissingOrDamaged(error)) await this.restartBackup();
+      else if (isObjectMissingOrDamaged(error)) await this.restartBackup();
       throw error;
     } finally {
       this.#uploadsTo = Infinity;
@@ -209,15 +211,15 @@ export class Uploader {
     await this.commit((now) => {
       const isOvertaken = before.manifest !== undefined && this.removedBelow > before.endOffset;
       if (now.manifest?.key !== replaced?.key || (isOvertaken && !now.isTiered)) return undefined;
-      const isTiered = hasRemotePart(now) || partition.isTiered;
-      return { ...withStartOffset(after, partition.logStartOffset), isTiered };
+      const isTiered = hasRemoteOnlyRecords(now) || partition.isTiered;
+      return { ...uploadedLogWithStartOffset(after, partition.logStartOffset), isTiered };
     }, scope);
     this.#waitingSinceMs = undefined;
   }
 
   /** Discards the partition's backup, so that the whole log is uploaded again. Does nothing for tiered data. */
   restartBackup(): Promise<void> {
-    return this.commit((now) => (hasRemotePart(now) ? undefined : emptyUploadedLog(0)));
+    return this.commit((now) => (hasRemoteOnlyRecords(now) ? undefined : emptyUploadedLog(0)));
   }
 
   /**
@@ -235,7 +237,7 @@ export class Uploader {
     const rest =
       damaged.startOffset < log.gapsBelow
         ? undefined
-        : await undefinedIfLost(manifestSuffix(objects, pointer, damaged.endOffset));
+        : await undefinedIfObjectLost(manifestSuffix(objects, pointer, damaged.endOffset));
     const limit = rest?.startOffset ?? Math.max(this.#capAtRewindFloor(upTo), pointer.endOffset);
     const kept = {
       ...pointer,
@@ -261,7 +263,7 @@ export class Uploader {
     const { objects, put } = this.#parts;
     const scope = this.#scope;
     const { pointer } = this.partition;
-    const root = await withoutLostProducers(
+    const root = await withoutLostProducerSnapshot(
       objects,
       pointer,
       this.#newKey(scope, pointer.endOffset),
@@ -277,7 +279,7 @@ export class Uploader {
     const scope = this.#scope;
     const target = { key: this.#newKey(scope, pointer.startOffset), nowMs: clock.wallMs() };
     const manifest = await slots.run(async () => {
-      const trimmed = await trimFirstRange(objects, pointer, first, target);
+      const trimmed = await trimOldestUploadedRange(objects, pointer, first, target);
       await Promise.all(trimmed.objects.map(put));
       return trimmed.manifest;
     });
@@ -291,7 +293,7 @@ export class Uploader {
   async read(
     from: number,
     upTo: number,
-    bytesMax: number = BLOCK_BYTES,
+    bytesMax: number = ARCHIVE_BLOCK_BYTES,
     taken: Uint8Array[] = [],
   ): Promise<BatchBlock> {
     this.checkLeads();
@@ -373,7 +375,7 @@ export class Uploader {
   #replace(before: ArchivePointer, after: UploadedLog, scope: ObjectKeyScope): Promise<void> {
     return this.commit(({ manifest, startOffset, isTiered }) => {
       if (manifest?.key === before.manifest?.key && isTiered === before.isTiered)
-        return withStartOffset(after, startOffset);
+        return uploadedLogWithStartOffset(after, startOffset);
       throw storeUnavailableError(`${this.partition.name} has changed during its upload`);
     }, scope);
   }
@@ -393,7 +395,7 @@ export class Uploader {
     const { partition } = this;
     if (from >= upTo || from < partition.localLogStartOffset) return false;
     return (
-      estimateBytesFrom(partition, from) - estimateBytesFrom(partition, upTo) >=
+      estimateLogBytesFromOffset(partition, from) - estimateLogBytesFromOffset(partition, upTo) >=
       this.#parts.options.rangeBytes
     );
   }
@@ -418,9 +420,9 @@ export class Uploader {
     this.checkLeads();
     const { log } = this.partition;
     let offset = Math.max(before.endOffset, log.localLogStartOffset);
-    const range = new RangeWriter(this.#newKey(scope, offset), root, producers, crc32c);
+    const range = new ArchiveRangeWriter(this.#newKey(scope, offset), root, producers, crc32c);
     const taken: Uint8Array[] = [];
-    const blockBytes = Math.min(BLOCK_BYTES, options.rangeBytes >> 2);
+    const blockBytes = Math.min(ARCHIVE_BLOCK_BYTES, options.rangeBytes >> 2);
     do offset = range.add(await this.read(offset, upTo, blockBytes, taken), clock.wallMs());
     while (offset < upTo && range.object.length < options.rangeBytes);
     const { startOffset } = before;
@@ -448,7 +450,7 @@ export const emptyUploadedLog = (offset: number): UploadedLog => ({
  * Returns the description of a partition's uploaded records with its start moved up to `offset`.
  * Its size in bytes may be too high until retention next runs.
  */
-export function withStartOffset(uploaded: UploadedLog, offset: number): UploadedLog {
+export function uploadedLogWithStartOffset(uploaded: UploadedLog, offset: number): UploadedLog {
   if (offset <= uploaded.startOffset) return uploaded;
   return offset < uploaded.endOffset
     ? { ...uploaded, startOffset: offset }

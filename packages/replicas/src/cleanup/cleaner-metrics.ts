@@ -1,6 +1,6 @@
 /** Prometheus metrics of compaction, for all logs of a broker together. */
 import type { Counter, Gauge, Metrics } from '@relevo/base/ports';
-import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
+import type { CompactionPassOutcome } from '@relevo/log/compaction/compaction-pass';
 
 export class CleanerMetrics {
   readonly readBytes: Counter;
@@ -76,7 +76,10 @@ export class CleanerMetrics {
   }
 
   /** Records the outcome of one compaction pass over a log. */
-  recordPass(end: PassEnd, of: { readonly seconds: number; readonly mapShare: number }): void {
+  recordPass(
+    end: CompactionPassOutcome,
+    of: { readonly seconds: number; readonly mapShare: number },
+  ): void {
     if (end.kind === 'failed') this.#failures.add(1);
     if (end.kind !== 'done') return;
     this.#passes.add(1);

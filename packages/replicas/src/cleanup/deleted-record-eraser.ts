@@ -19,7 +19,11 @@ import { StoreError } from '@relevo/base/object-store';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, TimerHandle, Timers } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import { ERASURE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  ERASURE_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DELETED_SUFFIX } from '@relevo/log/files/file-names';
@@ -28,7 +32,7 @@ import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchError } from '@relevo/record/batch-error';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
-import type { BackgroundWork } from '../idle-replica-suspender.ts';
+import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { TimeSlicer } from '../time-slicer.ts';
 import { CLEANER_SLICE_MS } from './log-cleaner.ts';
 import type { LogCleaner } from './log-cleaner.ts';
@@ -85,7 +89,7 @@ interface Replica {
 
 type Outcome = ErasureBlocker | undefined;
 
-export class DeletedRecordEraser implements BackgroundWork {
+export class DeletedRecordEraser implements ReplicaBackgroundWork {
   readonly #deps: DeletedRecordEraserDeps & RecordExpiryDeps;
   readonly #options: DeletedRecordEraserOptions;
   readonly #replicas = new WeakMap<PartitionLog, Replica>();
@@ -112,7 +116,8 @@ export class DeletedRecordEraser implements BackgroundWork {
 
   /** The time within which deleted records must be gone from the disk (`erasure.deadline.ms`); -1 if disabled. */
   get deadlineMs(): number {
-    const hasLevel = levelOf(this.#deps.image().features, METADATA_VERSION) >= ERASURE_LEVEL;
+    const hasLevel =
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ERASURE_LEVEL;
     return hasLevel && !this.#closed ? this.#options.deadlineMs : -1;
   }
 

@@ -9,14 +9,14 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
-import { SECRET_BYTES } from '@relevo/log/compaction/key-digest';
+import { KEY_DIGEST_SECRET_BYTES } from '@relevo/log/compaction/key-digest';
 import { LogError } from '@relevo/log/files/log-error';
-import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
+import type { CompactionPassOutcome } from '@relevo/log/compaction/compaction-pass';
 import type { DirtyRange } from '@relevo/log/compaction/compaction-plan';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
-import type { BackgroundWork } from '../idle-replica-suspender.ts';
+import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -70,7 +70,7 @@ interface Candidate {
   readonly dirt: DirtyRange;
 }
 
-export class LogCleaner implements BackgroundWork {
+export class LogCleaner implements ReplicaBackgroundWork {
   readonly #deps: LogCleanerDeps;
   readonly #options: LogCleanerOptions;
   /** When to compact a log again whose last compaction has failed, on the monotonic clock. */
@@ -214,7 +214,7 @@ export class LogCleaner implements BackgroundWork {
     const startedMs = clock.monotonicMs();
     const pass = log.compaction.begin(dirt, {
       codecs,
-      secret: random.bytes(SECRET_BYTES),
+      secret: random.bytes(KEY_DIGEST_SECRET_BYTES),
       mapBytes: this.#options.mapBytes,
       nowMs: clock.wallMs(),
       expiryMs: this.#expiryMsOf(partition),
@@ -259,7 +259,7 @@ export class LogCleaner implements BackgroundWork {
   /** Logs the outcome of a compaction. If it did not complete, delays the next attempt for that log. */
   #logOutcome(
     { name, log }: { readonly name: string; readonly log: PartitionLog },
-    end: PassEnd,
+    end: CompactionPassOutcome,
     seconds: number,
   ): void {
     const { clock, logger } = this.#deps;

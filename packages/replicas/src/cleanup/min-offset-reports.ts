@@ -38,7 +38,7 @@ export interface MinOffsetReportsDeps {
   readonly image: () => ClusterImage;
 }
 
-export class MinOffsetReports {
+export class MinCommittedOffsetReports {
   readonly #deps: MinOffsetReportsDeps;
   /**
    * The minimum committed offsets that group coordinators have reported for each partition that

@@ -13,12 +13,17 @@ import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { checkAllowed } from '@relevo/controller/topics/topic-state';
+import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
 import { invalidLeaseError } from '../lease.ts';
 import type { BrokerLease } from '../lease.ts';
-import type { DeletionOutcome, PartitionAddress, ReadRefusal, Refusal } from '../partition-io.ts';
+import type {
+  RecordDeletionOutcome,
+  PartitionAddress,
+  ReadRefusal,
+  Refusal,
+} from '../partition-io.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -43,7 +48,7 @@ interface Deletion {
   readonly role: LeaderRole;
   readonly offset: Offset;
   readonly deadlineMs: number;
-  readonly done: (outcome: DeletionOutcome) => void;
+  readonly done: (outcome: RecordDeletionOutcome) => void;
   isSaved: boolean;
 }
 
@@ -64,7 +69,7 @@ export class RecordDeletions {
     at: PartitionAddress,
     wanted: number,
     timeoutMs: number,
-    done: (outcome: DeletionOutcome) => void,
+    done: (outcome: RecordDeletionOutcome) => void,
     origin: 'client' | 'mirror' | 'expiry' = 'client',
   ): void {
     try {
@@ -179,7 +184,7 @@ export class RecordDeletions {
 
   #checkPolicy({ topicId }: Partition): void {
     const image = this.#deps.image();
-    checkAllowed(image, topicId, 'alter', 'delete its records');
+    checkTopicStateAllows(image, topicId, 'alter', 'delete its records');
     const topic = image.topicsById.get(topicId);
     if (topic?.internal === true) {
       const message = `"${topic.name}" is an internal topic: its records cannot be deleted`;

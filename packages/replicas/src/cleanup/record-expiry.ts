@@ -5,13 +5,13 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import { readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
-import type { DeletionOutcome } from '../partition-io.ts';
+import type { RecordDeletionOutcome } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from './record-deletions.ts';
 import type { Retention } from './retention.ts';
@@ -90,7 +90,7 @@ export class RecordExpiry {
     const holdNow = retention.holdOn(partition);
     if (holdNow !== undefined && holdNow.from < end) return holdNow;
     const at = { topicId: partition.topicId, partition: partition.number };
-    const outcome = await new Promise<DeletionOutcome>((done) =>
+    const outcome = await new Promise<RecordDeletionOutcome>((done) =>
       this.#deps.deletions.delete(at, end, DELETION_TIMEOUT_MS, done, 'expiry'),
     );
     return outcome.kind === 'refused' ? { why: outcome.message } : obstacle;
@@ -151,7 +151,7 @@ export class RecordExpiry {
       const bytes = await this.#read(offset as Offset, highWatermark);
       if (bytes.length === 0) return;
       await this.#deps.pace(bytes.length);
-      for (let at = 0; at < bytes.length; at += sizeInBytesAt(bytes, at)) {
+      for (let at = 0; at < bytes.length; at += batchSizeAt(bytes, at)) {
         const header = readBatchHeader(bytes, at);
         offset = header.nextOffset;
         if (!header.isControl && header.recordCount > 0) yield { header, bytes, at };

@@ -21,23 +21,23 @@ import type { Offset } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { localRetention } from '@relevo/controller/archive/tiering';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
+import { JOB_DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import type { FreeSpace } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { MinCommittedOffset } from '@relevo/replication/min-committed-offsets';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
-import type { BackgroundWork } from '../idle-replica-suspender.ts';
+import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 import { FutureTimestampRetention } from './future-timestamp-retention.ts';
 import type { RecordDeletions } from './record-deletions.ts';
-import type { MinOffsetReports } from './min-offset-reports.ts';
+import type { MinCommittedOffsetReports } from './min-offset-reports.ts';
 import type { BrokerLease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
-import { NOTHING_RETAINED } from '../log-sizes.ts';
+import { NOTHING_RETAINED_FOR_GROUPS } from '../log-sizes.ts';
 import type { RetainedForGroups } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
@@ -59,11 +59,11 @@ export interface RetentionDeps {
   readonly space: FreeSpace;
   readonly archive: BrokerArchive;
   readonly deletions: RecordDeletions;
-  readonly minOffsets: MinOffsetReports;
+  readonly minOffsets: MinCommittedOffsetReports;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
 
-export class Retention implements BackgroundWork {
+export class Retention implements ReplicaBackgroundWork {
   readonly #deps: RetentionDeps;
   /**
    * Leaders whose retention has deleted records that a group had not read. They are tracked so that
@@ -154,7 +154,7 @@ export class Retention implements BackgroundWork {
    * a group has not consumed it yet.
    */
   kept({ leader }: Partition): RetainedForGroups {
-    return (leader && this.#kept.get(leader)) ?? NOTHING_RETAINED;
+    return (leader && this.#kept.get(leader)) ?? NOTHING_RETAINED_FOR_GROUPS;
   }
 
   /** Returns the offset from which a leader must keep even expired records now, and the reason. */
@@ -247,7 +247,7 @@ export class Retention implements BackgroundWork {
    * without losing records.
    */
   #isDiskNearlyFull({ isTiered, pointer }: Partition): boolean {
-    return this.#deps.space.isLow && !(isTiered && hasRemotePart(pointer));
+    return this.#deps.space.isLow && !(isTiered && hasRemoteOnlyRecords(pointer));
   }
 
   /**
@@ -260,7 +260,9 @@ export class Retention implements BackgroundWork {
     const settings = this.#settingsOf(partition);
     if (settings === undefined) return;
     const isUploaded =
-      role !== undefined && hasRemotePart(pointer) && pointer.endOffset <= partition.rewindFloor;
+      role !== undefined &&
+      hasRemoteOnlyRecords(pointer) &&
+      pointer.endOffset <= partition.rewindFloor;
     const hold = {
       ...keepFrom(before),
       ...(isUploaded && archive.retainUnverifiedSegments(partition)),
@@ -326,7 +328,7 @@ export class Retention implements BackgroundWork {
     const lowest = role && lease.isValid() ? minOffsets.lowestOfShareGroups(role) : undefined;
     if (lowest?.kind === 'none') return undefined;
     const from = lowest?.kind === 'known' ? lowest.offset : start;
-    const ageMaxMs = log.config.retentionMs + DELAY_MAX_MS;
+    const ageMaxMs = log.config.retentionMs + JOB_DELAY_MAX_MS;
     return { from, bytesMax: Infinity, ageMaxMs, yieldsToSize: true, kept };
   }
 

@@ -19,7 +19,11 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { mayHaveLostMetadata } from '@relevo/controller/activation';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves/moves';
 import { rackPolicyOf } from '@relevo/controller/topics/racks';
@@ -86,7 +90,8 @@ export class UnassignedLogs {
       });
       this.forget(lost.name);
     }
-    const canMove = levelOf(image().features, METADATA_VERSION) >= MOVES_LEVEL;
+    const canMove =
+      finalizedFeatureLevel(image().features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
     const stray: string[] = [];
     for (const found of directory.partitions) {
       const { name, topicId, partition } = found;

@@ -2,7 +2,7 @@
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type {
-  Failure,
+  ReplicaFailure,
   DamagedReplicaNeed,
   PartitionSituation,
   LeaderWaitEvent,
@@ -16,7 +16,7 @@ export function offlineReplicaAdvice(
   name: string,
   known: PartitionSituation['placement'] | undefined,
   localId: BrokerId,
-  cause: Failure['cause'],
+  cause: ReplicaFailure['cause'],
 ): string {
   const isWhole = (id: BrokerId): boolean => id !== localId && known?.offline.includes(id) !== true;
   const others = [...(known?.isr ?? []), ...(known?.elr ?? [])].filter(isWhole);

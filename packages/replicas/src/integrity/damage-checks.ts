@@ -18,14 +18,14 @@ import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 
 /** Pause after a check that found no damage, before the next check of that partition. */
-export const INTACT_PAUSE_MS = 10_000;
+export const DAMAGE_RECHECK_PAUSE_MS = 10_000;
 /** When a client or follower reports damaged records, this many bytes of the log are checked from that offset on. */
 const CHECKED_BYTES = 1024 * 1024;
 /**
  * A client's report of damaged data makes the broker check its log. At most this many such checks
  * run at once, over all partitions.
  */
-export const CLIENT_CHECKS_MAX = 4;
+export const CLIENT_DAMAGE_CHECKS_MAX = 4;
 
 export interface DamageChecksDeps {
   readonly clock: Clock;
@@ -44,7 +44,7 @@ interface LastIntact {
   client: number;
 }
 
-export class DamageChecks {
+export class LogDamageChecks {
   readonly #deps: DamageChecksDeps;
   readonly #checking = new Set<Partition>();
   readonly #lastIntact = new WeakMap<Partition, LastIntact>();
@@ -69,10 +69,10 @@ export class DamageChecks {
     const end = isClient ? highWatermark : log.logEndOffset;
     if (offset < log.localLogStartOffset || offset >= end) return;
     if (this.#checking.has(partition)) return;
-    if (isClient && this.#forClients >= CLIENT_CHECKS_MAX) return;
+    if (isClient && this.#forClients >= CLIENT_DAMAGE_CHECKS_MAX) return;
     const found = this.#lastIntact.get(partition);
     const nowMs = this.#deps.clock.monotonicMs();
-    if (found !== undefined && nowMs - found[kind] < INTACT_PAUSE_MS) return;
+    if (found !== undefined && nowMs - found[kind] < DAMAGE_RECHECK_PAUSE_MS) return;
     this.#checking.add(partition);
     if (isClient) this.#forClients += 1;
     const settled = (): void => {

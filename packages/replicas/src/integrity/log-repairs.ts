@@ -10,14 +10,18 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
-import { METADATA_VERSION, REPAIR_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  REPAIR_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogError } from '@relevo/log/files/log-error';
-import { rangesText } from '@relevo/log/repair/offset-ranges';
+import { formatOffsetRangeList } from '@relevo/log/repair/offset-ranges';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import { RemoteReplica } from './repair-calls.ts';
+import { RepairSourceReplica } from './repair-calls.ts';
 import { logReplicationBlocked, logDamagedReplicaInUse } from './advice.ts';
 
 /** The first pause between attempts to repair a log. It doubles up to `PAUSE_MAX_MS`. */
@@ -61,7 +65,7 @@ export class LogRepairs {
   readonly #abandoned = new WeakSet<Partition>();
   readonly #recent = new WeakMap<Partition, { segment: Offset; atMs: number }[]>();
   readonly #notCopied = new WeakMap<Partition, BrokerId[]>();
-  #peers: readonly RemoteReplica[] = [];
+  #peers: readonly RepairSourceReplica[] = [];
   #timer: TimerHandle | undefined;
   #repaired = 0;
   #isWorking = false;
@@ -115,7 +119,7 @@ export class LogRepairs {
   #startRepair(partition: Partition, damage: LogError): boolean {
     if (this.#open.has(partition)) return true;
     const { image, clock, logger } = this.#deps;
-    const isKnown = levelOf(image().features, METADATA_VERSION) >= REPAIR_LEVEL;
+    const isKnown = finalizedFeatureLevel(image().features, METADATA_VERSION) >= REPAIR_LEVEL;
     if (!isKnown || this.#closed || this.#abandoned.has(partition)) return false;
     logger.warn('a log is damaged: repairing it from other replicas', {
       partition: partition.name,
@@ -151,7 +155,7 @@ export class LogRepairs {
   describe(partition: Partition): string {
     const { repair, damage } = partition.log;
     if (repair.missing.length > 0) {
-      return `no intact copy of offsets ${rangesText(repair.missing)} was found`;
+      return `no intact copy of offsets ${formatOffsetRangeList(repair.missing)} was found`;
     }
     const next = this.has(partition) ? 'is being repaired' : 'waits for a new copy';
     return `it ${next} (${damage?.message ?? 'damaged'})`;
@@ -216,7 +220,7 @@ export class LogRepairs {
       logger.warn('repaired a damaged segment', {
         partition: partition.name,
         segment,
-        fetchedOffsets: rangesText(outcome.fetched),
+        fetchedOffsets: formatOffsetRangeList(outcome.fetched),
         fetchedBytes: outcome.bytes,
         tookMs: Math.round(clock.monotonicMs() - repair.sinceMs),
         do: 'check the disk',
@@ -250,7 +254,7 @@ export class LogRepairs {
     const { clock, logger } = this.#deps;
     repair.dueMs = clock.monotonicMs() + repair.pauseMs;
     repair.pauseMs = Math.min(2 * repair.pauseMs, PAUSE_MAX_MS);
-    const offsets = rangesText(repair.log.repair.missing);
+    const offsets = formatOffsetRangeList(repair.log.repair.missing);
     if (offsets === '') this.#reportIfStuck(repair);
     if (offsets === repair.reported) return;
     repair.reported = offsets;
@@ -276,13 +280,13 @@ export class LogRepairs {
     repair.isStuck = true;
     logger.error('a damaged log is still not repaired', {
       partition: repair.partition.name,
-      segments: rangesText(repair.log.repair.recheckDamage()),
+      segments: formatOffsetRangeList(repair.log.repair.recheckDamage()),
       do: 'bring all other replicas in sync, and check their disks; the repair then continues',
     });
   }
 
   /** The other replicas, from which a repair can read. The in-sync ones come first. */
-  #peersOf(partition: Partition): RemoteReplica[] {
+  #peersOf(partition: Partition): RepairSourceReplica[] {
     const { image, localId, transport } = this.#deps;
     const known = partition.placement;
     if (known === undefined) return [];
@@ -292,7 +296,7 @@ export class LogRepairs {
         const broker = image().brokers.get(id);
         const address = broker?.fenced === false ? broker.peerAddress : undefined;
         const isInSync = known.isr.includes(id) || known.elr.includes(id);
-        return new RemoteReplica({ id, address, isInSync, partition }, transport);
+        return new RepairSourceReplica({ id, address, isInSync, partition }, transport);
       });
   }
 }

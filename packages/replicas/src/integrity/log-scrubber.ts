@@ -17,7 +17,7 @@ import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
-import type { BackgroundWork } from '../idle-replica-suspender.ts';
+import type { ReplicaBackgroundWork } from '../idle-replica-suspender.ts';
 
 /** Bytes read at a time; checking them takes a fraction of a millisecond. */
 export const SCRUB_CHUNK_BYTES: number = 128 * 1024;
@@ -60,7 +60,7 @@ interface Passes {
   sinceMs: number;
 }
 
-export class LogScrubber implements BackgroundWork {
+export class LogScrubber implements ReplicaBackgroundWork {
   readonly #deps: LogScrubberDeps;
   readonly #options: LogScrubberOptions;
   readonly #passes = new WeakMap<PartitionLog, Passes>();

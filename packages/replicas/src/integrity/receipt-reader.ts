@@ -2,13 +2,13 @@
  * Verifies produce receipts: checks whether the acknowledged record that a receipt names is in the
  * files of this broker's replica, be it leader or follower.
  */
-import { isMissingOrDamaged } from '@relevo/archive/archive-objects';
+import { isObjectMissingOrDamaged } from '@relevo/archive/archive-objects';
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Crc32c } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import { BatchError } from '@relevo/record/batch-error';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -90,7 +90,7 @@ export class ReceiptReader {
       this.#last = undefined;
       if (error instanceof StoreError)
         return {
-          state: isMissingOrDamaged(error) ? 'DAMAGED' : 'UNAVAILABLE',
+          state: isObjectMissingOrDamaged(error) ? 'DAMAGED' : 'UNAVAILABLE',
           message: error.message,
         };
       if (!(error instanceof LogError || error instanceof BatchError)) throw error;
@@ -209,7 +209,7 @@ function outcomeOf(
   const isReplicated = nextOffset <= highWatermark;
   if (!isTransactional) return { committed: isReplicated };
   const isOpen = (transactions.open.get(producerId)?.firstOffset ?? Infinity) <= baseOffset;
-  const filter = new BatchFilter(
+  const filter = new ReadBatchFilter(
     abortedInStore ?? transactions.aborted.between(baseOffset, nextOffset),
   );
   const aborted = filter.isAborted(header);

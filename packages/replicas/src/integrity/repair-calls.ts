@@ -19,7 +19,7 @@ const READS_MAX = 16;
  * The RPC with which another broker reads batches to repair its damaged log. Followers answer it
  * too; the caller uses the batches' leader epochs to check that they belong in its log.
  */
-export function repairRoute(table: PartitionTable): Route {
+export function logRepairRoute(table: PartitionTable): Route {
   let reads = 0;
   return route(methods.readBatches, async ({ topicId, partition: number, offset }) => {
     const partition = table.find(topicId, number);
@@ -38,7 +38,7 @@ export function repairRoute(table: PartitionTable): Route {
   });
 }
 
-export interface RemoteReplicaOptions {
+export interface RepairSourceReplicaOptions {
   readonly id: BrokerId;
   /** The address of the replica's broker; undefined if that broker is down. */
   readonly address: string | undefined;
@@ -50,15 +50,15 @@ export interface RemoteReplicaOptions {
  * A replica on another broker, from which one attempt to repair a damaged log reads batches. After
  * a failed call, that attempt does not ask the replica again.
  */
-export class RemoteReplica implements RepairPeer {
+export class RepairSourceReplica implements RepairPeer {
   readonly id: BrokerId;
   readonly isInSync: boolean;
-  readonly #options: RemoteReplicaOptions;
+  readonly #options: RepairSourceReplicaOptions;
   readonly #transport: Transport;
   #channel: Channel | undefined;
   #state: 'answers' | 'silent' | 'tooOld';
 
-  constructor(options: RemoteReplicaOptions, transport: Transport) {
+  constructor(options: RepairSourceReplicaOptions, transport: Transport) {
     this.id = options.id;
     this.isInSync = options.isInSync;
     this.#options = options;

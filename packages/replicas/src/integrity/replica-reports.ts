@@ -22,7 +22,7 @@ import type { Partition } from '../partition.ts';
 import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
 
 /** The most replicas that one request reports to the controller. */
-export const REPORTS_PER_REQUEST = 5_000;
+export const REPLICA_REPORTS_PER_REQUEST = 5_000;
 /** Delay before a request with unknown outcome is repeated. */
 const UNKNOWN_RETRY_MS = 250;
 
@@ -92,7 +92,7 @@ export class ReplicaReports {
     const waiting: Partition[] = [];
     const replicas: ReplicaReport[] = [];
     for (const partition of this.#queue) {
-      if (replicas.length === REPORTS_PER_REQUEST) break;
+      if (replicas.length === REPLICA_REPORTS_PER_REQUEST) break;
       this.#queue.delete(partition);
       const report = this.#reportOf(partition);
       if (report === undefined) continue;

@@ -5,18 +5,18 @@
  *     logStartOffset          localLogStartOffset          logEndOffset
  *           ├── remote: object store ──┼──── local: the disk ────┤
  */
-import { PendingLoad } from '@relevo/archive/loading';
+import { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
-import { NONE_ABORTED } from '@relevo/record/batch-filter';
+import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { RemoteReads } from '../archive/remote-reads.ts';
 import { skipEmptyBatches } from '../empty-batches.ts';
-import type { FurtherReads } from '../empty-batches.ts';
+import type { ReadsPastEmptyBatches } from '../empty-batches.ts';
 import type { ReadOptions } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
 
@@ -25,17 +25,21 @@ export interface LogRangeReader {
    * Reads whole batches from `options.offset` on, and none that ends above `end`. Returns a promise
    * only while it reads the disk. Fails with a LogError or a StoreError.
    */
-  read(partition: Partition, options: ReadOptions, end: Offset): RangeRead | Promise<RangeRead>;
+  read(
+    partition: Partition,
+    options: ReadOptions,
+    end: Offset,
+  ): LogRangeReadResult | Promise<LogRangeReadResult>;
 }
 
-export type RangeRead =
+export type LogRangeReadResult =
   /** `aborted` lists the aborted transactions that overlap the batches, if the read is `stable`. */
   | {
       readonly kind: 'batches';
       readonly batches: Uint8Array;
       readonly aborted: readonly AbortedTransaction[];
     }
-  | { readonly kind: 'loading'; readonly loading: PendingLoad }
+  | { readonly kind: 'loading'; readonly loading: PendingObjectStoreLoad }
   /** `ReadOptions.allocate` has refused to provide memory for the batches. */
   | { readonly kind: 'noMemory' }
   /** The read found only empty batches before `nextOffset`, and the reader asked to skip those. */
@@ -59,10 +63,14 @@ export class LocalLogReader implements LogRangeReader {
     this.#deps = deps;
   }
 
-  read(partition: Partition, options: ReadOptions, end: Offset): RangeRead | Promise<RangeRead> {
+  read(
+    partition: Partition,
+    options: ReadOptions,
+    end: Offset,
+  ): LogRangeReadResult | Promise<LogRangeReadResult> {
     const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo, through } = options;
     const { leader, follower } = partition;
-    const read: FurtherReads['read'] = (from) =>
+    const read: ReadsPastEmptyBatches['read'] = (from) =>
       through
         ? through.cache.read(partition.log, { from, maxBytes, upTo: end, atLeastOne }, through)
         : partition.log.readInto({ from, maxBytes, upTo: end, atLeastOne, allocate });
@@ -73,7 +81,7 @@ export class LocalLogReader implements LogRangeReader {
     const { clock, latency } = this.#deps;
     const askedMs = clock.monotonicMs();
     return batches.then(
-      (bytes): RangeRead => {
+      (bytes): LogRangeReadResult => {
         if (bytes === undefined) return { kind: 'noMemory' };
         const nowMs = clock.monotonicMs();
         latency.observe(nowMs - askedMs, nowMs);
@@ -87,7 +95,7 @@ export class LocalLogReader implements LogRangeReader {
         if (mayLackAborts || partition.follower !== follower) return { kind: 'stale' };
         return withLocalAborts(partition, options, bytes);
       },
-      (error: unknown): RangeRead => {
+      (error: unknown): LogRangeReadResult => {
         const isDeleted = error instanceof LogError && error.kind === 'outOfRange';
         if (isDeleted && partition.pointer.isTiered) return { kind: 'movedToStore' };
         throw error;
@@ -107,14 +115,14 @@ export class RemoteLogReader implements LogRangeReader {
     this.#remote = remote;
   }
 
-  read(partition: Partition, options: ReadOptions, end: Offset): RangeRead {
+  read(partition: Partition, options: ReadOptions, end: Offset): LogRangeReadResult {
     const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo } = options;
     const block = this.#remote.blockAt(partition, offset);
-    if (block instanceof PendingLoad) return { kind: 'loading', loading: block };
+    if (block instanceof PendingObjectStoreLoad) return { kind: 'loading', loading: block };
     const cached = sliceBatches(block.batches, offset, { upTo: end, maxBytes, atLeastOne });
     const nextOffset = endOffsetOf(cached);
     if (nextOffset === undefined)
-      return { kind: 'batches', batches: NOTHING, aborted: NONE_ABORTED };
+      return { kind: 'batches', batches: NOTHING, aborted: NO_ABORTED_TRANSACTIONS };
     const copy = allocate ? allocate(cached.length) : new Uint8Array(cached.length);
     if (copy === undefined) return { kind: 'noMemory' };
     copy.set(cached);
@@ -123,7 +131,7 @@ export class RemoteLogReader implements LogRangeReader {
       ? skipEmptyBatches(copy, { skipsEmpty, end, read: () => undefined })
       : copy;
     if (!(batches instanceof Uint8Array)) return { kind: 'onlyEmpty', nextOffset };
-    if (upTo !== 'stable') return { kind: 'batches', batches, aborted: NONE_ABORTED };
+    if (upTo !== 'stable') return { kind: 'batches', batches, aborted: NO_ABORTED_TRANSACTIONS };
     const aborted = block.aborted.filter(
       (transaction) => transaction.firstOffset < nextOffset && transaction.lastOffset >= offset,
     );
@@ -135,10 +143,10 @@ const withLocalAborts = (
   partition: Partition,
   { offset, upTo }: ReadOptions,
   batches: Uint8Array,
-): RangeRead => ({
+): LogRangeReadResult => ({
   kind: 'batches',
   batches,
-  aborted: upTo === 'stable' ? abortedIn(partition, offset, batches) : NONE_ABORTED,
+  aborted: upTo === 'stable' ? abortedIn(partition, offset, batches) : NO_ABORTED_TRANSACTIONS,
 });
 
 /** Lists the aborted transactions that overlap `batches`, which were read from offset `from` on. */
@@ -148,6 +156,6 @@ function abortedIn(
   batches: Uint8Array,
 ): readonly AbortedTransaction[] {
   const { aborted } = log.transactions;
-  if (aborted.parts.length === 0) return NONE_ABORTED;
+  if (aborted.parts.length === 0) return NO_ABORTED_TRANSACTIONS;
   return aborted.between(from, endOffsetOf(batches) ?? from);
 }

@@ -1,5 +1,5 @@
 /** Looks up the offsets, leader epochs and producers of partitions. */
-import { untilLoaded } from '@relevo/archive/loading';
+import { untilLoadedFromObjectStore } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
@@ -7,21 +7,21 @@ import { StoreError } from '@relevo/base/object-store';
 import type { Clock, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
-import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import { batchLimit } from '@relevo/controller/cluster/size-limits';
 import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { knownProducers } from '../known-producers.ts';
 import type { BrokerLease } from '../lease.ts';
 import type {
-  EpochOutcome,
-  EpochQuery,
+  LeaderEpochEndOutcome,
+  LeaderEpochEndQuery,
   FollowerPartitionState,
   FoundOffset,
   KnownProducer,
   LeaderPartitionState,
-  LogQuery,
-  OffsetOutcome,
+  LogLookupBase,
+  OffsetLookupOutcome,
   OffsetQuery,
   PartitionAddress,
   ReadRefusal,
@@ -29,7 +29,7 @@ import type {
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import { assertLeaderIsCurrent, readableEndOffset, refusedRead } from './read-checks.ts';
-import type { ReadChecks } from './read-checks.ts';
+import type { PartitionReadChecks } from './read-checks.ts';
 
 /**
  * The most queries that are answered in one event-loop turn. A larger request continues in the next
@@ -48,7 +48,7 @@ export interface PartitionQueriesDeps {
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
-  readonly readChecks: ReadChecks;
+  readonly readChecks: PartitionReadChecks;
   readonly remote: RemoteReads;
   readonly followerReads: FollowerReads | undefined;
 }
@@ -98,14 +98,14 @@ export class PartitionQueries {
   }
 
   /** Looks up offsets, like Kafka's ListOffsets. See `PartitionIo.offsetsFor`. */
-  offsetsFor(queries: readonly OffsetQuery[]): Promise<OffsetOutcome[]> {
+  offsetsFor(queries: readonly OffsetQuery[]): Promise<OffsetLookupOutcome[]> {
     return this.#findAll(queries, (query, partition) =>
       offsetIn(partition, query, this.#deps.remote),
     );
   }
 
   /** Looks up where leader epochs end (KIP-101). See `PartitionIo.epochEnds`. */
-  epochEnds(queries: readonly EpochQuery[]): Promise<EpochOutcome[]> {
+  epochEnds(queries: readonly LeaderEpochEndQuery[]): Promise<LeaderEpochEndOutcome[]> {
     return this.#findAll(queries, ({ epoch }, partition) =>
       endOfEpoch(partition, epoch, this.#deps.remote),
     );
@@ -122,7 +122,7 @@ export class PartitionQueries {
     return knownProducers(partition, this.#deps.clock);
   }
 
-  async #findAll<Query extends LogQuery, Answer extends object>(
+  async #findAll<Query extends LogLookupBase, Answer extends object>(
     queries: readonly Query[],
     find: (query: Query, partition: Partition) => Answer | Promise<Answer>,
     attempt = 1,
@@ -145,7 +145,7 @@ export class PartitionQueries {
     return outcomes;
   }
 
-  async #find<Query extends LogQuery, Answer extends object>(
+  async #find<Query extends LogLookupBase, Answer extends object>(
     query: Query,
     find: (query: Query, partition: Partition) => Answer | Promise<Answer>,
   ): Promise<Led<Answer> | ReadRefusal> {
@@ -202,7 +202,7 @@ async function offsetIn(
   if (spec === 'earliestLocal')
     return boundOf(partition, Math.max(logStartOffset, localLogStartOffset) as Offset);
   if (spec === 'latestTiered' || spec === 'earliestPending') {
-    if (!hasRemotePart(pointer))
+    if (!hasRemoteOnlyRecords(pointer))
       return spec === 'earliestPending' && partition.isTiered
         ? boundOf(partition, logStartOffset)
         : NOT_FOUND;
@@ -239,7 +239,7 @@ async function endOfEpoch(
 ): Promise<{ readonly epoch: number; readonly endOffset: number }> {
   assertLeaderIsCurrent(partition);
   if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };
-  return untilLoaded(() => {
+  return untilLoadedFromObjectStore(() => {
     // Check again: this broker may have stopped leading while it waited for the object store.
     assertLeaderIsCurrent(partition);
     return remote.endOfEpoch(partition, asked as LeaderEpoch);

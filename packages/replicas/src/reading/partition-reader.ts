@@ -3,21 +3,21 @@
  * store. Reads stop at the high watermark (invariant P7), except when a coordinator loads its
  * state. Each attempt to read has three steps:
  *
- *     1. May this replica answer?   `ReadChecks`, and again after any wait
+ *     1. May this replica answer?   `PartitionReadChecks`, and again after any wait
  *     2. Where are the bytes?       at a follower near the client, or in the remote or the local range
  *     3. Read them.                 `LogRangeReader`
  *
  * An attempt returns the result for the client, or a `Retry`. Reads from memory are synchronous.
  */
-import { PendingLoad } from '@relevo/archive/loading';
+import { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { LogError } from '@relevo/log/files/log-error';
-import { rangesText } from '@relevo/log/repair/offset-ranges';
-import { NONE_ABORTED } from '@relevo/record/batch-filter';
+import { formatOffsetRangeList } from '@relevo/log/repair/offset-ranges';
+import { NO_ABORTED_TRANSACTIONS } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { RemoteReads } from '../archive/remote-reads.ts';
@@ -27,9 +27,9 @@ import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import { notLeaderRefusal } from '../refusals.ts';
 import { LocalLogReader, RemoteLogReader } from './log-ranges.ts';
-import type { LogRangeReader, RangeRead } from './log-ranges.ts';
+import type { LogRangeReader, LogRangeReadResult } from './log-ranges.ts';
 import { readableEndOffset, refusedRead } from './read-checks.ts';
-import type { ReadChecks } from './read-checks.ts';
+import type { PartitionReadChecks } from './read-checks.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
@@ -50,7 +50,7 @@ interface Attempt {
 interface Retry {
   readonly kind: 'retry';
   readonly options: ReadOptions;
-  readonly after?: PendingLoad;
+  readonly after?: PendingObjectStoreLoad;
 }
 
 type AttemptResult = ReadOutcome | Retry;
@@ -60,7 +60,7 @@ export interface PartitionReaderDeps {
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
   readonly latency: ClientLatency;
-  readonly readChecks: ReadChecks;
+  readonly readChecks: PartitionReadChecks;
   readonly remote: RemoteReads;
   readonly followerReads: FollowerReads | undefined;
 }
@@ -127,7 +127,7 @@ export class PartitionReader {
   #checkPosition(attempt: Attempt): AttemptResult | undefined {
     const { partition, options, highWatermark, lastStableOffset } = attempt;
     const from = this.#deps.readChecks.divergence(partition, options);
-    if (from instanceof PendingLoad) return whileLoading(attempt, from);
+    if (from instanceof PendingObjectStoreLoad) return whileLoading(attempt, from);
     if (from !== undefined) {
       const ends = { highWatermark, lastStableOffset, logStartOffset: partition.logStartOffset };
       return this.#refuse(attempt, { kind: 'diverging', from, ...ends });
@@ -152,7 +152,7 @@ export class PartitionReader {
     );
   }
 
-  #finish(attempt: Attempt, read: RangeRead): AttemptResult {
+  #finish(attempt: Attempt, read: LogRangeReadResult): AttemptResult {
     const { at, partition, options } = attempt;
     // Check again that this replica may serve the fetch. During the read, it may have lost its role
     // as leader or follower, or the broker's lease from the controller may have expired.
@@ -212,7 +212,7 @@ export class PartitionReader {
   }
 }
 
-const whileLoading = (attempt: Attempt, loading: PendingLoad): AttemptResult =>
+const whileLoading = (attempt: Attempt, loading: PendingObjectStoreLoad): AttemptResult =>
   attempt.options.waitsForStore === false
     ? { ...recordsOf(attempt), loading }
     : { kind: 'retry', options: attempt.options, after: loading };
@@ -220,7 +220,7 @@ const whileLoading = (attempt: Attempt, loading: PendingLoad): AttemptResult =>
 const recordsOf = (
   { partition: held, highWatermark, lastStableOffset }: Attempt,
   batches: Uint8Array = NOTHING,
-  aborted: readonly AbortedTransaction[] = NONE_ABORTED,
+  aborted: readonly AbortedTransaction[] = NO_ABORTED_TRANSACTIONS,
 ): ReadSuccess => ({
   kind: 'records',
   held,
@@ -243,7 +243,7 @@ function damagedPart(partition: Partition, offset: number, error: unknown): unkn
   const next =
     missing.length === 0
       ? 'try again when the log is repaired or another replica leads'
-      : `no intact copy of offsets ${rangesText(missing)} was found: skip them (seek), or start the other replicas`;
+      : `no intact copy of offsets ${formatOffsetRangeList(missing)} was found: skip them (seek), or start the other replicas`;
   const what = `records of ${partition.name} from offset ${offset} on are damaged here`;
   return new ApiError(error.code, `${what}; ${next}`);
 }

@@ -4,7 +4,7 @@
  * leader existed: the latest offset, OFFSET_OUT_OF_RANGE and a diverging epoch. Only a leader that
  * cannot have been replaced gives those (see `lease.ts`); a follower never does.
  */
-import { PendingLoad } from '@relevo/archive/loading';
+import { PendingObjectStoreLoad } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
@@ -15,7 +15,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { compareWithLeaderLog } from '@relevo/replication/divergence';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { RemoteReads } from '../archive/remote-reads.ts';
-import type { ExtendedLeases } from '../extended-leases.ts';
+import type { ExtendedBrokerLeases } from '../extended-leases.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { invalidLeaseError } from '../lease.ts';
 import type { BrokerLease } from '../lease.ts';
@@ -29,12 +29,12 @@ export interface ReadChecksDeps {
   readonly logger: Logger;
   readonly image: () => ClusterImage;
   readonly lease: BrokerLease;
-  readonly extendedLeases: ExtendedLeases;
+  readonly extendedLeases: ExtendedBrokerLeases;
   readonly remote: RemoteReads;
   readonly followerReads: FollowerReads | undefined;
 }
 
-export class ReadChecks {
+export class PartitionReadChecks {
   readonly #deps: ReadChecksDeps;
 
   constructor(deps: ReadChecksDeps) {
@@ -75,7 +75,7 @@ export class ReadChecks {
   divergence(
     partition: Partition,
     { offset, lastEpoch }: ReadOptions,
-  ): EpochEnd | undefined | PendingLoad {
+  ): EpochEnd | undefined | PendingObjectStoreLoad {
     if (lastEpoch === undefined || lastEpoch < 0) return undefined;
     const epoch = (partition.leader ?? partition.follower)?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
     if (lastEpoch > epoch) {
@@ -87,7 +87,7 @@ export class ReadChecks {
     const position = { lastEpoch: lastEpoch as LeaderEpoch, endOffset: offset as Offset };
     const { logStartOffset, localLogStartOffset, logEndOffset } = partition;
     const own = this.#deps.remote.endOfEpoch(partition, position.lastEpoch);
-    if (own instanceof PendingLoad) return own;
+    if (own instanceof PendingObjectStoreLoad) return own;
     const verdict = compareWithLeaderLog(
       { localLogStartOffset, logEndOffset, endOffsetForEpoch: () => own },
       position,

@@ -5,7 +5,7 @@
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { LogError, isShortage } from '@relevo/log/files/log-error';
+import { LogError, isSpaceOrDescriptorShortage } from '@relevo/log/files/log-error';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { FollowerEffect } from '@relevo/replication/follower-replica';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
@@ -13,9 +13,9 @@ import {
   appendFromLeader,
   totalBatchBytes,
   isCorruptBatchError,
-  canAppendNow,
+  canAppendLeaderPartNow,
   prepareLogForAppend,
-  mayLackMarkers,
+  mayLackTransactionMarkers,
   mayLackTombstones,
 } from './leader-parts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
@@ -136,7 +136,7 @@ export class FollowedLog {
       return true;
     }
     const { log } = this.partition;
-    if (part.batches.length === 0 || canAppendNow(log, part)) return false;
+    if (part.batches.length === 0 || canAppendLeaderPartNow(log, part)) return false;
     this.partition.wake();
     const held = [part];
     this.#buffered = held;
@@ -191,7 +191,7 @@ export class FollowedLog {
         diverging: part.diverging as EpochEnd | undefined,
         hasBatches: part.batches.length > 0,
         mayLackMarkers:
-          mayLackMarkers(partition.log, part) ||
+          mayLackTransactionMarkers(partition.log, part) ||
           (role.isNew && mayLackTombstones(partition.log, part)),
       },
       partition,
@@ -236,7 +236,7 @@ export class FollowedLog {
   /** The log could not append, sync or truncate. Tries again, after a delay if the disk is full. */
   #refused(error: LogError, what: string): void {
     const { partition, role } = this;
-    const isFull = isShortage(error);
+    const isFull = isSpaceOrDescriptorShortage(error);
     role.replica.appendFailed(this.#link.deps.clock.monotonicMs(), isFull ? DISK_FULL_RETRY_MS : 0);
     if (isFull) this.#link.leave(this);
     else this.#link.dropHandle(this);

@@ -1,7 +1,7 @@
 /** Collects what a follower has to tell one leader, and sends it when the event-loop turn ends. */
 import type { Clock, MessageStream } from '@relevo/base/ports';
-import type { Fullness } from '@relevo/log/files/free-space';
-import type { ReportedPosition } from '@relevo/replication/divergence';
+import type { DiskFullness } from '@relevo/log/files/free-space';
+import type { ReportedLogPosition } from '@relevo/replication/divergence';
 import { followerMessage, followerPosition } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DamagedPart,
@@ -33,7 +33,7 @@ export interface FollowerOutboxDeps {
   readonly turn: EndOfTurnQueue;
   readonly starts: FollowerLogStarts;
   readonly latency: ClientLatency;
-  readonly space: Fullness;
+  readonly space: DiskFullness;
   readonly followerReads: FollowerReads | undefined;
 }
 
@@ -52,7 +52,7 @@ export class FollowerOutbox {
    */
   #isThrottled = false;
   /** How full this broker's disk is, as last reported to the leader. */
-  #reportedDiskFullness: Fullness = { isDiskFull: false, isReserveUsed: false };
+  #reportedDiskFullness: DiskFullness = { isDiskFull: false, isReserveUsed: false };
   // Contents of the next message.
   #positions: FollowerPosition[] = [];
   readonly #toAcknowledge = new Set<Subscribed>();
@@ -73,7 +73,7 @@ export class FollowerOutbox {
     if (this.#hasDiskStateChanged || this.#answersKeepAlive) this.#deps.turn.defer(this.#flush);
   }
 
-  subscribe({ handle, partition, role }: Subscribed, position: ReportedPosition): void {
+  subscribe({ handle, partition, role }: Subscribed, position: ReportedLogPosition): void {
     this.#positions.push({
       handle,
       subscribe: { topicId: partition.topicId, partition: partition.number },

@@ -3,12 +3,12 @@
  * proposal, and gives it what the controller has decided. `IsrProposals` carries the requests.
  */
 import { defined } from '@relevo/base/assert';
-import type { RackRule } from '@relevo/base/in-sync';
+import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import {
-  awaitsHandOver,
+  moveAwaitsLeaderApproval,
   brokerConditionsOf,
   electionRulesOf,
 } from '@relevo/controller/leaders/elections';
@@ -82,7 +82,12 @@ export class IsrManager {
   }
 
   /** Applies a metadata change, such as a new ISR, to a partition that this broker still leads in the same epoch. */
-  applyState(partition: Partition, state: PartitionState, minIsr: number, racks: RackRule): void {
+  applyState(
+    partition: Partition,
+    state: PartitionState,
+    minIsr: number,
+    racks: MinInSyncRacksRule,
+  ): void {
     const role = defined(partition.leader, `leadership of ${partition.name}`);
     const before = role.replica.isr;
     if (role.replica.applyState(state, minIsr, this.#deps.clock.monotonicMs(), racks)) {
@@ -137,7 +142,7 @@ export class IsrManager {
     // common case first, because this code runs for each progress report of a follower.
     if (addingReplicasOf(known).some((id) => !known.isr.includes(id))) return false;
     const rules = electionRulesOf(image, topic.config, this.#deps.topicDefaults);
-    return awaitsHandOver({ image: known, conditions: brokerConditionsOf(image), rules });
+    return moveAwaitsLeaderApproval({ image: known, conditions: brokerConditionsOf(image), rules });
   }
 
   /**

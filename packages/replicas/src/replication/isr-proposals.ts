@@ -29,12 +29,12 @@ import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
 import type { IsrManager } from './isr-manager.ts';
 
 /** The most ISR proposals in one request to the controller. */
-export const PROPOSALS_PER_REQUEST = 5_000;
+export const ISR_PROPOSALS_PER_REQUEST = 5_000;
 /**
  * Delay before an ISR proposal with an unknown outcome is sent to the controller again. Usually a
  * metadata update shows the outcome sooner.
  */
-export const UNKNOWN_OUTCOME_RETRY_MS = 250;
+export const ISR_UNKNOWN_OUTCOME_RETRY_MS = 250;
 
 export interface IsrProposalsDeps {
   readonly inSyncSets: Pick<IsrManager, 'applyProposalResult'>;
@@ -112,7 +112,7 @@ export class IsrProposals {
     const items: Item[] = [];
     const partitions: PartitionProposal[] = [];
     for (const [partition, item] of this.#queue) {
-      if (items.length === PROPOSALS_PER_REQUEST) break;
+      if (items.length === ISR_PROPOSALS_PER_REQUEST) break;
       this.#queue.delete(partition);
       const proposed = this.#encode(item);
       if (proposed === undefined) continue;
@@ -195,7 +195,7 @@ export class IsrProposals {
   }
 
   #retryLater(items: readonly Item[]): void {
-    this.#deps.timers.after(UNKNOWN_OUTCOME_RETRY_MS, () => {
+    this.#deps.timers.after(ISR_UNKNOWN_OUTCOME_RETRY_MS, () => {
       if (this.#closed) return;
       for (const item of items) {
         // Queue the ISR proposal again, unless a newer one for its partition is already queued.

@@ -8,7 +8,7 @@
  * durable: one message for all partitions of a turn. An idle stream carries only the leader's
  * keep-alives, and the answers of a follower that serves clients.
  */
-import { ArrivalWatch } from '@relevo/base/arrival-watch';
+import { MessageArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
@@ -30,7 +30,7 @@ import {
 import type { FollowerMessage, LeaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import { totalBatchBytes } from './leader-parts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import { STREAM_IDLE_TIMEOUT_MS } from './replication-session.ts';
+import { REPLICATION_IDLE_TIMEOUT_MS } from './replication-session.ts';
 import { FollowedLog } from './followed-log.ts';
 import type { FollowedLogDeps } from './followed-log.ts';
 import { REPLICATION_WINDOW_BYTES, FollowerOutbox } from './follower-outbox.ts';
@@ -70,7 +70,7 @@ export class LeaderLink {
   readonly #byHandle = new Map<number, FollowedLog>();
   /** The partitions whose subscription the leader has refused or not answered yet, so that it may need a retry. */
   readonly #unanswered = new Set<FollowedLog>();
-  readonly #arrival = new ArrivalWatch();
+  readonly #arrival = new MessageArrivalWatch();
   #brokerEpoch: BrokerEpoch;
   #channel: Channel | undefined;
   #stream: MessageStream<FollowerMessage> | undefined;
@@ -267,16 +267,16 @@ export class LeaderLink {
   }
 
   #checkIdleTimeout(): void {
-    this.#watch = this.deps.timers.after(STREAM_IDLE_TIMEOUT_MS, () => {
+    this.#watch = this.deps.timers.after(REPLICATION_IDLE_TIMEOUT_MS, () => {
       const { clock } = this.deps;
       const isHeard =
         clock.monotonicMs() - this.#lastMessageMs <
-        stretchedTimeoutMs(this.deps, STREAM_IDLE_TIMEOUT_MS);
+        stretchedTimeoutMs(this.deps, REPLICATION_IDLE_TIMEOUT_MS);
       if (isHeard || this.#arrival.isReceiving(this.#stream)) {
         this.#checkIdleTimeout();
         return;
       }
-      const message = `no message from broker ${this.leaderId} for ${STREAM_IDLE_TIMEOUT_MS} ms`;
+      const message = `no message from broker ${this.leaderId} for ${REPLICATION_IDLE_TIMEOUT_MS} ms`;
       const error = new RpcError('UNAVAILABLE', message);
       this.#stream?.cancel(error);
       if (this.#stream !== undefined) this.#broken(error);

@@ -8,14 +8,14 @@ import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 /**
  * Whether the log can append this part of a leader's message now. If not, call `prepareLogForAppend` first.
  */
-export const canAppendNow = (log: PartitionLog, part: LeaderPart): boolean =>
+export const canAppendLeaderPartNow = (log: PartitionLog, part: LeaderPart): boolean =>
   log.acceptsNow(part.batches.length) &&
   (part.gapsBelow === 0 ||
     (part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
       part.markersRemovedBelow <= log.compaction.markersRemovedBelow));
 
 /** Whether the leader's compaction may have removed a transaction marker that this follower is still waiting for. */
-export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
+export const mayLackTransactionMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
   log.logEndOffset < part.markersRemovedBelow && log.transactions.open.size > 0;
 
 /**

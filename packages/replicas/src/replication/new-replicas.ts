@@ -4,13 +4,16 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { CopyObstacle } from '@relevo/controller/brokers/cluster-load';
-import { copiesLedBy } from '@relevo/controller/moves/copy-limits';
-import type { LeaderCopies, ThrottleOf } from '@relevo/controller/moves/copy-limits';
+import type { ReplicaCopyObstacle } from '@relevo/controller/brokers/cluster-load';
+import { replicaCopiesLedBy } from '@relevo/controller/moves/copy-limits';
+import type {
+  LeaderReplicaCopies,
+  ReplicationThrottleLookup,
+} from '@relevo/controller/moves/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ByteTokenBucket } from '@relevo/replication/copy-throttle';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
-import { estimateBytesFrom } from '../log-sizes.ts';
+import { estimateLogBytesFromOffset } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
@@ -33,7 +36,7 @@ export interface NewReplicasDeps {
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
   /** Looks up a broker's throttle for reassignments. Default: no broker has one. */
-  readonly throttleOf?: ThrottleOf;
+  readonly throttleOf?: ReplicationThrottleLookup;
   /**
    * The offset up to which the partition was sent to the target broker; undefined if that broker
    * has not subscribed.
@@ -41,7 +44,7 @@ export interface NewReplicasDeps {
   readonly sentTo: (target: BrokerId, partition: Partition) => number | undefined;
 }
 
-type Copy = Omit<LeaderCopies['copies'][number], 'limits'> & {
+type Copy = Omit<LeaderReplicaCopies['copies'][number], 'limits'> & {
   readonly limits: readonly ByteTokenBucket[];
 };
 
@@ -91,7 +94,7 @@ export class NewReplicas {
       const end = partition.leader.replica.followerEnd(target) ?? before?.end ?? 0;
       const sent = sentTo(target, partition);
       const isActive = end !== before?.end || (sent === end && !partition.isPartlyDamaged);
-      const remainingBytes = estimateBytesFrom(partition, end);
+      const remainingBytes = estimateLogBytesFromOffset(partition, end);
       const seen = {
         atMs,
         end,
@@ -113,7 +116,7 @@ export class NewReplicas {
     const image = this.#deps.image();
     if (image === this.#image) return this.#copies;
     this.#image = image;
-    const { copies, shares } = copiesLedBy(image, localId, throttleOf);
+    const { copies, shares } = replicaCopiesLedBy(image, localId, throttleOf);
     // Reuse the throttles' token buckets, so that a metadata change does not reset them.
     const earlier = this.#budgets;
     this.#budgets = new Map();
@@ -145,7 +148,7 @@ function obstacleOf(
   partition: Partition,
   limits: readonly ByteTokenBucket[],
   isSubscribed: boolean,
-): CopyObstacle | undefined {
+): ReplicaCopyObstacle | undefined {
   if (seen.atMs - seen.activeMs >= SILENCE_MAX_MS) {
     if (partition.isPartlyDamaged) return 'damaged';
     return isSubscribed ? 'unconfirmed' : 'unconnected';

@@ -1,6 +1,6 @@
 /**
  * Throttles the data that this leader sends to one broker for replicas that reassignments add
- * there. These replicas take turns, one log read at a time, at the rate that `CopyThrottle` computes.
+ * there. These replicas take turns, one log read at a time, at the rate that `ReplicaCopyThrottle` computes.
  *
  * A replica is throttled only while it lacks committed records. Such a replica cannot be in the
  * ISR, so the throttle never delays an acknowledgement to a producer.
@@ -9,11 +9,11 @@ import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import {
-  CopyThrottle,
-  GRANT_INTERVAL_MS,
-  CHUNK_BYTES_MIN,
+  ReplicaCopyThrottle,
+  REPLICA_COPY_GRANT_INTERVAL_MS,
+  REPLICA_COPY_CHUNK_BYTES_MIN,
 } from '@relevo/replication/copy-throttle';
-import type { ByteTokenBucket, CopyGrant } from '@relevo/replication/copy-throttle';
+import type { ByteTokenBucket, ReplicaCopyGrant } from '@relevo/replication/copy-throttle';
 import type { LeaderRole } from '../leader-role.ts';
 import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
 import type { Partition } from '../partition.ts';
@@ -54,7 +54,7 @@ export interface ThrottledCopy {
   readonly hasEnded: boolean;
   /**
    * How many bytes may be sent to this new replica on top of its throttle. Each append by a
-   * producer adds its size, so that the throttle applies only to the backlog; see `CopyThrottle`.
+   * producer adds its size, so that the throttle applies only to the backlog; see `ReplicaCopyThrottle`.
    */
   earnedBytes: number;
   /**
@@ -70,13 +70,13 @@ export class ReassignmentThrottle<Copy extends ThrottledCopy> {
   readonly #target: BrokerId;
   readonly #deps: ReassignmentThrottleDeps;
   readonly #release: (copy: Copy) => void;
-  readonly #pace = new CopyThrottle();
+  readonly #pace = new ReplicaCopyThrottle();
   readonly #waiting = new Set<Copy>();
   /**
    * The throttled log read that is running for a new replica. Only one runs at a time, because the
    * bytes to charge to the throttle are known only afterwards.
    */
-  #granted: { readonly copy: Copy; readonly grant: CopyGrant } | undefined;
+  #granted: { readonly copy: Copy; readonly grant: ReplicaCopyGrant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
   /**
    * A new replica may exceed its throttle by as many bytes as producers append. To keep that
@@ -110,7 +110,8 @@ export class ReassignmentThrottle<Copy extends ThrottledCopy> {
       turn.defer(this.#grant);
       return;
     }
-    if (lacksCommitted) this.#yieldsUntilMs = clock.monotonicMs() + 10 * GRANT_INTERVAL_MS;
+    if (lacksCommitted)
+      this.#yieldsUntilMs = clock.monotonicMs() + 10 * REPLICA_COPY_GRANT_INTERVAL_MS;
     copy.earnedBytes = 0;
     this.#let(copy, undefined);
   }
@@ -122,7 +123,7 @@ export class ReassignmentThrottle<Copy extends ThrottledCopy> {
    */
   creditProducedBytes(copy: Copy, bytes: number): void {
     copy.earnedBytes += bytes;
-    if (copy.earnedBytes >= CHUNK_BYTES_MIN && this.#waiting.has(copy))
+    if (copy.earnedBytes >= REPLICA_COPY_CHUNK_BYTES_MIN && this.#waiting.has(copy))
       this.#let(copy, copy.earnedBytes);
   }
 
@@ -172,7 +173,7 @@ export class ReassignmentThrottle<Copy extends ThrottledCopy> {
   readonly #grant = (): void => {
     if (this.#waiting.size === 0) return;
     const { clock, timers, latency, limitsOf } = this.#deps;
-    this.#timer ??= timers.after(GRANT_INTERVAL_MS, () => {
+    this.#timer ??= timers.after(REPLICA_COPY_GRANT_INTERVAL_MS, () => {
       this.#timer = undefined;
       this.#grant();
     });

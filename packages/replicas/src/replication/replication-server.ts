@@ -15,7 +15,7 @@ import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@r
 import type { ClusterImage } from '@relevo/controller/image';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { Fullness } from '@relevo/log/files/free-space';
+import type { DiskFullness } from '@relevo/log/files/free-space';
 import { checkFollowerDivergence } from '@relevo/replication/divergence';
 import { ReplicationService as methods, leaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import type {
@@ -25,7 +25,7 @@ import type {
   FollowerPosition,
   LeaderMessage,
 } from '@relevo/rpc/gen/cluster/replication';
-import type { DamageChecks } from '../integrity/damage-checks.ts';
+import type { LogDamageChecks } from '../integrity/damage-checks.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { LogRepairs } from '../integrity/log-repairs.ts';
 import type { Partition } from '../partition.ts';
@@ -39,7 +39,7 @@ import { ReplicationSession } from './replication-session.ts';
  * epoch. More are refused. After a restart of all brokers, one of them may lead every partition, and
  * all followers wait for its logs to open.
  */
-export const PENDING_SUBSCRIPTIONS_MAX = 1_000_000;
+export const WAITING_FOLLOWER_SUBSCRIBES_MAX = 1_000_000;
 
 export interface ReplicationServerDeps extends ReassignmentThrottleDeps {
   readonly logger: Logger;
@@ -51,7 +51,7 @@ export interface ReplicationServerDeps extends ReassignmentThrottleDeps {
   readonly brokerEpoch: () => BrokerEpoch;
   readonly reviewIsr: (partition: Partition) => void;
   readonly repairs: Pick<LogRepairs, 'cannotCopy'>;
-  readonly checks: DamageChecks;
+  readonly checks: LogDamageChecks;
   readonly deletions: RecordDeletions;
 }
 
@@ -106,7 +106,7 @@ export class ReplicationServer {
     for (const id of partition.leader?.replica.isr ?? []) this.#sessions.get(id)?.askFor(partition);
   }
 
-  fullnessOf(follower: BrokerId): Fullness | undefined {
+  fullnessOf(follower: BrokerId): DiskFullness | undefined {
     return this.#sessions.get(follower);
   }
 
@@ -413,7 +413,7 @@ export class ReplicationServer {
     const others =
       this.#pendingSubscriptions.get(key)?.filter((each) => each.session !== session) ?? [];
     this.#pendingCount += others.length + 1 - (this.#pendingSubscriptions.get(key)?.length ?? 0);
-    if (this.#pendingCount > PENDING_SUBSCRIPTIONS_MAX) {
+    if (this.#pendingCount > WAITING_FOLLOWER_SUBSCRIBES_MAX) {
       this.#pendingCount -= 1;
       this.#pendingSubscriptions.set(key, others);
       session.refuse(handle, leaderEpoch, 'UNKNOWN_LEADER_EPOCH');

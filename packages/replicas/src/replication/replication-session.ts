@@ -24,7 +24,7 @@ import type {
   LeaderMessage,
   LeaderPart,
 } from '@relevo/rpc/gen/cluster/replication';
-import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
 import type { LeaderRole, FollowerSubscriber } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import { ReassignmentThrottle } from './reassignment-throttle.ts';
@@ -32,7 +32,7 @@ import type { ReassignmentThrottleDeps, ThrottledCopy } from './reassignment-thr
 import type { LogRepairs } from '../integrity/log-repairs.ts';
 
 /** Target size of a message; a single larger batch is sent alone. */
-export const MESSAGE_TARGET_BYTES: number = 1024 * 1024;
+export const REPLICATION_MESSAGE_TARGET_BYTES: number = 1024 * 1024;
 /** Bytes read from the log at a time for a follower that is behind. */
 export const CATCH_UP_BYTES: number = 1024 * 1024;
 /** Upper limit of a follower's flow-control credit, in bytes. */
@@ -56,7 +56,7 @@ const ALIVE_INTERVAL_MS = 1_000;
  * After a replication stream is silent for this long, the follower connects again, and the leader
  * redirects no more clients to it.
  */
-export const STREAM_IDLE_TIMEOUT_MS: number = 3 * ALIVE_INTERVAL_MS;
+export const REPLICATION_IDLE_TIMEOUT_MS: number = 3 * ALIVE_INTERVAL_MS;
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 const NO_GAPS = 0;
@@ -186,7 +186,8 @@ export class ReplicationSession {
 
   /** Returns the first offset that the follower serves to clients, or undefined if it serves none or is silent. */
   readableFrom(partition: Partition): number | undefined {
-    const isHeard = this.#deps.clock.monotonicMs() - this.lastMessageMs < STREAM_IDLE_TIMEOUT_MS;
+    const isHeard =
+      this.#deps.clock.monotonicMs() - this.lastMessageMs < REPLICATION_IDLE_TIMEOUT_MS;
     return isHeard ? this.#byPartition.get(partition)?.readableFrom : undefined;
   }
 
@@ -356,7 +357,8 @@ export class ReplicationSession {
 
   #put(part: LeaderPart, bytes: number): void {
     if (this.#closed) return;
-    if (this.#partBytes > 0 && this.#partBytes + bytes > MESSAGE_TARGET_BYTES) this.#flush();
+    if (this.#partBytes > 0 && this.#partBytes + bytes > REPLICATION_MESSAGE_TARGET_BYTES)
+      this.#flush();
     if (this.#parts.length === 0) this.#deps.turn.defer(this.#flush);
     this.#parts.push(part);
     this.#partBytes += bytes;
@@ -523,7 +525,7 @@ export class ReplicationSession {
 function endOfRun(batches: Uint8Array): Offset {
   let at = 0;
   for (;;) {
-    const size = sizeInBytesAt(batches, at);
+    const size = batchSizeAt(batches, at);
     if (at + size >= batches.length) return nextOffsetAt(batches, at);
     at += size;
   }

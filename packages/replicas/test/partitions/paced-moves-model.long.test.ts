@@ -2,7 +2,7 @@
 import { brokerId } from '@relevo/base/ids';
 import { DEFAULT_DISK_LATENCY } from '@relevo/simulation/simulated-disk';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
-import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
+import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
 import { expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 import type { TestClient, WorldOptions } from '../../../server/test/partitions/partition-world.ts';
@@ -105,7 +105,7 @@ test('without clients a move soon takes all there is', () =>
 test('acknowledgements that share a slow network with a move stay fast', () =>
   staged({ leaders: [1], bytes: 24 * MIB }, async (stage) => {
     const { world } = stage;
-    world.world.network.setProfile({ ...DEFAULT_LINK, minMs: 2, bytesPerMs: 25_000 });
+    world.world.network.setProfile({ ...DEFAULT_NETWORK_LINK, minMs: 2, bytesPerMs: 25_000 });
     world.createTopic('live', [[1, 3]]);
     await world.world.sleep(100);
     const writes = { topic: 'live', leader: 1, values: ['v'], everyMs: 5 };

@@ -1,7 +1,7 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
-import { acceptLoss } from '@relevo/log/tools/accept-loss';
-import { RESERVE_BYTES } from '@relevo/log/files/free-space';
+import { acceptLogDataLoss } from '@relevo/log/tools/accept-loss';
+import { DISK_RESERVE_BYTES } from '@relevo/log/files/free-space';
 import { writeTopicId } from '@relevo/log/files/partition-metadata';
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
@@ -295,7 +295,7 @@ describe('a log that fails', () => {
       }
       await world.kill(1, 'keep');
       world.fence(1);
-      acceptLoss(world.process(1).disk.port(), '/data', ['orders-0']);
+      acceptLogDataLoss(world.process(1).disk.port(), '/data', ['orders-0']);
       await world.boot(1);
       await leading(world, 1);
       expect(world.partition(1, 'orders').logEndOffset).toBeGreaterThanOrEqual(5);
@@ -330,7 +330,7 @@ describe('what a disk does to one partition stays with that one', () => {
       // Once its loss is accepted, what lies before is served.
       await world.kill(1, 'keep');
       world.fence(1);
-      acceptLoss(disk.port(), '/data', ['orders-0']);
+      acceptLogDataLoss(disk.port(), '/data', ['orders-0']);
       await world.boot(1);
       await leading(world, 1, 2);
       expect(await client.values(1, 'orders')).toEqual(['v0', 'v0']);
@@ -621,7 +621,7 @@ test('a full disk is logged once, and its end once, however many appends are tri
     const { disk } = world.process(1);
     const metrics = world.process(1).metrics.values;
     const capacity = disk.capacityBytes;
-    disk.capacityBytes = disk.usedBytes + RESERVE_BYTES + 50_000;
+    disk.capacityBytes = disk.usedBytes + DISK_RESERVE_BYTES + 50_000;
     const told = (): string[] =>
       world.lines.filter(({ level }) => level === 'warn').map(({ event }) => event);
     const refusals: string[] = [];
@@ -636,7 +636,7 @@ test('a full disk is logged once, and its end once, however many appends are tri
     );
     expect(told()).toEqual(['appends are refused: the disk is almost full; reads still work']);
     const { fields } = world.lines.find(({ level }) => level === 'warn') ?? {};
-    expect(fields).toMatchObject({ directory: '/data', reserveBytes: RESERVE_BYTES });
+    expect(fields).toMatchObject({ directory: '/data', reserveBytes: DISK_RESERVE_BYTES });
     expect(metrics.get('relevo_appends_refused')).toBe(1);
     disk.capacityBytes = capacity;
     await world.world.sleep(11_000);
@@ -652,7 +652,7 @@ test('a follower whose disk is full leaves the in-sync set, and comes back with 
     const client = await replicated(world);
     const { disk } = world.process(2);
     const capacity = disk.capacityBytes;
-    disk.capacityBytes = disk.usedBytes + RESERVE_BYTES;
+    disk.capacityBytes = disk.usedBytes + DISK_RESERVE_BYTES;
     await world.world.sleep(6000);
     const first = await client.produce(1, 'orders', values(3));
     expect(first).toMatchObject({ error: 0, syncedOn: [1, 3] });

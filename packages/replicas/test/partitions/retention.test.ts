@@ -1,6 +1,6 @@
 /** Retention waits for groups, if the topic says so. */
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
-import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/cluster/features';
+import { SUPPORTED_FEATURES, highestFeatureLevels } from '@relevo/controller/cluster/features';
 import { MIN_OFFSET_EXPIRY_MS } from '@relevo/replication/min-committed-offsets';
 import {
   GroupFloorsService,
@@ -38,7 +38,7 @@ async function coordinated(
     brokerId: brokerId(id),
     brokerEpoch: world.broker(id).epoch ?? brokerEpoch(-1),
   }));
-  const levels = highestLevels(SUPPORTED_FEATURES);
+  const levels = highestFeatureLevels(SUPPORTED_FEATURES);
   world.decide({ kind: 'finalizeFeatures', levels, brokers });
   world.createTopic(OFFSETS_TOPIC, [[1], [2]], {}, true);
   await leading(world, 1, 2);

@@ -1,7 +1,7 @@
 /** Transactions in replicated partitions: guards, markers, and read_committed through both doors. */
 import {
-  KAFKA_PRODUCER,
-  KAFKA_TRANSACTIONS_V1_PRODUCER,
+  KAFKA_PRODUCER_RULES,
+  KAFKA_TXN_V1_PRODUCER_RULES,
 } from '@relevo/kafka-server/producer-rules';
 import { FetchService, Isolation, listOffsetsPartition } from '@relevo/rpc/gen/client/fetch';
 import { describe, expect, test } from 'vitest';
@@ -74,9 +74,9 @@ describe('a batch that begins a transaction', () => {
   );
 
   test.each([
-    { producerRules: KAFKA_TRANSACTIONS_V1_PRODUCER, answers: ['LEADER_NOT_AVAILABLE', 'NONE'] },
+    { producerRules: KAFKA_TXN_V1_PRODUCER_RULES, answers: ['LEADER_NOT_AVAILABLE', 'NONE'] },
     {
-      producerRules: KAFKA_PRODUCER,
+      producerRules: KAFKA_PRODUCER_RULES,
       answers: ['OUT_OF_ORDER_SEQUENCE_NUMBER', 'OUT_OF_ORDER_SEQUENCE_NUMBER'],
     },
   ])(

@@ -5,7 +5,7 @@
  */
 import { StoreError } from '@relevo/base/object-store';
 
-export interface AccountOptions {
+export interface AzureAccountOptions {
   /** The name of the storage account. If empty, it comes from the environment variables. */
   readonly account: string;
   /** The URL of the Blob service. If empty, it comes from the connection string, or defaults to public Azure. */
@@ -35,7 +35,7 @@ const EMULATOR =
   'AccountKey=Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==';
 
 /** Resolves the account, or throws a StoreError REFUSED. The message quotes no values, which may be secret. */
-export function resolveAzureAccount(options: AccountOptions): AzureAccount {
+export function resolveAzureAccount(options: AzureAccountOptions): AzureAccount {
   const valueOf = (variable: string): string => options.variables[variable]?.trim() ?? '';
   const isManaged = options.credentials === 'managed-identity';
   const fields = fieldsOf(isManaged ? '' : valueOf(CONNECTION));

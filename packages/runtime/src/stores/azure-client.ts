@@ -1,6 +1,6 @@
 /**
  * Sets up the Azure SDK's blob client. The SDK builds and signs requests, but they are sent through
- * our `StoreHttp`, so that timeouts, retries and proxies work as they do for S3.
+ * our `ObjectStoreHttpClient`, so that timeouts, retries and proxies work as they do for S3.
  */
 import { Agent as HttpAgent } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
@@ -9,8 +9,8 @@ import type { TokenCredential } from '@azure/identity';
 import type { ContainerClient, IHttpClient } from '@azure/storage-blob';
 import { utf8Decode } from '@relevo/base/bytes';
 import type { AzureAccount, EntraIdentity } from './azure-account.ts';
-import { storeErrorOf, tokenErrorOf } from './azure-errors.ts';
-import type { StoreHttp } from './store-http.ts';
+import { azureResponseToStoreError, entraTokenFailureToStoreError } from './azure-errors.ts';
+import type { ObjectStoreHttpClient } from './store-http.ts';
 
 const TOKEN_TIMEOUT_MS = 15_000;
 /** The variables that replace the plain HTTP address of Azure's metadata service. */
@@ -26,10 +26,10 @@ const IDENTITY_ENDPOINTS = [
 const UNUSED_PROXY = { host: 'http://127.0.0.1', port: 0 };
 
 /** Loads the library, and makes no request. Each call of the client needs an `abortSignal`. */
-export async function openContainer(
+export async function openAzureBlobContainer(
   name: string,
   account: AzureAccount,
-  http: StoreHttp,
+  http: ObjectStoreHttpClient,
 ): Promise<ContainerClient> {
   const { ContainerClient: Client, StorageSharedKeyCredential } =
     await import('./azure-library.ts');
@@ -46,8 +46,8 @@ export async function openContainer(
     : new Client(`${url}?${login.secret.replace(/^.*\?/, '')}`, undefined, options);
 }
 
-/** Sends the Azure library's requests through `StoreHttp`. Failed responses are thrown as StoreErrors. */
-const transport = (account: AzureAccount, http: StoreHttp): IHttpClient => ({
+/** Sends the Azure library's requests through `ObjectStoreHttpClient`. Failed responses are thrown as StoreErrors. */
+const transport = (account: AzureAccount, http: ObjectStoreHttpClient): IHttpClient => ({
   async sendRequest(request) {
     const signal = request.abortSignal as AbortSignal;
     const content: unknown = request.body;
@@ -67,7 +67,7 @@ const transport = (account: AzureAccount, http: StoreHttp): IHttpClient => ({
       async (response) => {
         // Require Azure's request id header, so that a 200 from some other web server is an error.
         if (response.status < 300 && 'x-ms-request-id' in response.headers) return response;
-        throw storeErrorOf(response, account);
+        throw azureResponseToStoreError(response, account);
       },
     );
     // Azure's library does not export its headers class, so clone an instance and empty it.
@@ -81,7 +81,7 @@ const transport = (account: AzureAccount, http: StoreHttp): IHttpClient => ({
 });
 
 /** Gets tokens from Entra ID. The Azure client caches each one, and asks again before it expires. */
-const tokensOf = (identity: EntraIdentity, http: StoreHttp): TokenCredential => ({
+const tokensOf = (identity: EntraIdentity, http: ObjectStoreHttpClient): TokenCredential => ({
   async getToken(scopes) {
     const abortSignal = AbortSignal.timeout(TOKEN_TIMEOUT_MS);
     try {
@@ -92,12 +92,15 @@ const tokensOf = (identity: EntraIdentity, http: StoreHttp): TokenCredential => 
         credential.getToken(scopes, { abortSignal }).then(resolve, reject);
       });
     } catch (error) {
-      throw tokenErrorOf(error, identity);
+      throw entraTokenFailureToStoreError(error, identity);
     }
   },
 });
 
-async function credentialOf(identity: EntraIdentity, http: StoreHttp): Promise<TokenCredential> {
+async function credentialOf(
+  identity: EntraIdentity,
+  http: ObjectStoreHttpClient,
+): Promise<TokenCredential> {
   const { EnvironmentCredential, ManagedIdentityCredential, WorkloadIdentityCredential } =
     await import('./azure-library.ts');
   // Turn off instance discovery: it calls Azure's public cloud, which a private one cannot reach.

@@ -3,8 +3,8 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { AzureAccount, EntraIdentity, AzureLogin } from './azure-account.ts';
-import { notFound } from './calls.ts';
-import type { Response } from './store-http.ts';
+import { objectNotFoundError } from './calls.ts';
+import type { ObjectStoreResponse } from './store-http.ts';
 
 const LOCKED = /^(BlobImmutableDueTo|LeaseIdMissing|SnapshotsPresent)/;
 const CREATE = 'create the container, or correct archive.store';
@@ -21,15 +21,15 @@ const ADVICE = new Map([
   ['KeyBasedAuthenticationNotPermitted', 'the account allows no keys: use an identity of Entra ID'],
 ]);
 
-export function storeErrorOf(
-  { status, headers, body }: Response,
+export function azureResponseToStoreError(
+  { status, headers, body }: ObjectStoreResponse,
   account: AzureAccount,
 ): StoreError {
   const code = String(
     headers['x-ms-error-code'] ?? /<Code>(\w+)</.exec(utf8Decode(body))?.[1] ?? '',
   );
   const answer = `${new URL(account.endpoint).origin} answers ${status} ${code}`.trim();
-  if (code === 'BlobNotFound') return notFound();
+  if (code === 'BlobNotFound') return objectNotFoundError();
   if (status === 416) return new StoreError('DAMAGED', answer);
   if (LOCKED.test(code)) {
     const advice = 'the object is locked while it has a retention, legal hold, lease or snapshot';
@@ -46,7 +46,7 @@ export function storeErrorOf(
 }
 
 /** Converts a failed token request to a StoreError. `AADSTS…` is the error code with which Entra ID refuses. */
-export function tokenErrorOf(error: unknown, identity: EntraIdentity): StoreError {
+export function entraTokenFailureToStoreError(error: unknown, identity: EntraIdentity): StoreError {
   const text = messageOf(error);
   const refusal =
     /AADSTS\d+|ENOENT|EACCES|Identity not found|required parameter|EnvironmentCredential is unavailable/i.exec(

@@ -5,35 +5,49 @@ import { defined } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
-import { resolveAzureAccount, type AccountOptions } from './azure-account.ts';
-import { openContainer } from './azure-client.ts';
-import { isValidObjectKey, lengthOf, storeCall, tooShort } from './calls.ts';
-import type { CallOptions, Operation } from './calls.ts';
-import { StoreHttp, TIMEOUT_MS, md5, rethrowTransient } from './store-http.ts';
+import { resolveAzureAccount, type AzureAccountOptions } from './azure-account.ts';
+import { openAzureBlobContainer } from './azure-client.ts';
+import {
+  isValidObjectKey,
+  totalLengthOfParts,
+  runObjectStoreCall,
+  objectTooShortError,
+} from './calls.ts';
+import type { ObjectStoreCallOptions, ObjectStoreOperation } from './calls.ts';
+import {
+  ObjectStoreHttpClient,
+  OBJECT_STORE_CALL_TIMEOUT_MS,
+  md5,
+  rethrowTransientStoreError,
+} from './store-http.ts';
 import type { StoreHttpOptions } from './store-http.ts';
 
 /** The page size of listings. Azure allows 5,000, but parsing such a page would block the event loop. */
 const PAGE_OBJECTS_MAX = 250;
 
-export type AzureOptions = AccountOptions & Pick<StoreHttpOptions, 'idleTimeoutMs' | 'signal'>;
+export type AzureOptions = AzureAccountOptions & Pick<StoreHttpOptions, 'idleTimeoutMs' | 'signal'>;
 
 export class AzureStore implements ObjectStore {
   readonly location: string;
-  readonly #options: AzureOptions & CallOptions;
+  readonly #options: AzureOptions & ObjectStoreCallOptions;
   readonly #container: string;
   /** The start of all blob names: empty, or with `/` at its end. */
   readonly #prefix: string;
-  readonly #http: StoreHttp;
+  readonly #http: ObjectStoreHttpClient;
   #client: Promise<ContainerClient> | undefined;
 
   /** `location` is `azure://container/prefix`. */
   constructor(location: string, options: AzureOptions) {
     const [, container = '', ...folders] = location.split('/').filter(Boolean);
     this.location = `azure://${[container, ...folders].join('/')}`;
-    this.#options = { ...options, timeoutMs: TIMEOUT_MS, location: this.location };
+    this.#options = {
+      ...options,
+      timeoutMs: OBJECT_STORE_CALL_TIMEOUT_MS,
+      location: this.location,
+    };
     this.#container = container;
     this.#prefix = [...folders, ''].join('/');
-    this.#http = new StoreHttp({
+    this.#http = new ObjectStoreHttpClient({
       ...options,
       endpointSetting: 'archive.azure.endpoint',
       authorityVariable: 'NODE_EXTRA_CA_CERTS',
@@ -46,11 +60,14 @@ export class AzureStore implements ObjectStore {
       const blobHTTPHeaders = { blobContentMD5: Buffer.from(digest, 'base64') };
       const blob = client.getBlockBlobClient(this.#prefix + key);
       try {
-        await blob.upload(Readable.from(parts), lengthOf(parts), { abortSignal, blobHTTPHeaders });
+        await blob.upload(Readable.from(parts), totalLengthOfParts(parts), {
+          abortSignal,
+          blobHTTPHeaders,
+        });
       } catch (error) {
         if (!(error instanceof StoreError && error.isLocked)) throw error;
         // The blob exists and is immutable. If it has our content, an earlier attempt succeeded.
-        const stored = await this.get(key).catch(rethrowTransient);
+        const stored = await this.get(key).catch(rethrowTransientStoreError);
         if (stored === undefined || (await md5([stored])) !== digest) throw error;
       }
     });
@@ -63,7 +80,7 @@ export class AzureStore implements ObjectStore {
         .download(range?.position, range?.length, { abortSignal, maxRetryRequests: 0 })
         .catch((error: unknown) => {
           throw range && error instanceof StoreError && error.code === 'DAMAGED'
-            ? tooShort(range)
+            ? objectTooShortError(range)
             : error;
         });
       const chunks: Uint8Array[] = [];
@@ -73,7 +90,7 @@ export class AzureStore implements ObjectStore {
       if (range === undefined) return body;
       // If a proxy ignored the Range header and sent the whole blob, cut out the range here.
       const bytes = body.subarray(contentRange ? 0 : range.position).subarray(0, range.length);
-      if (bytes.length < range.length) throw tooShort(range);
+      if (bytes.length < range.length) throw objectTooShortError(range);
       return bytes.length < body.length ? bytes.slice() : bytes;
     });
   }
@@ -115,12 +132,12 @@ export class AzureStore implements ObjectStore {
   }
 
   #call<Result>(
-    operation: Operation,
+    operation: ObjectStoreOperation,
     key: string,
     run: (client: ContainerClient, signal: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
-    return storeCall(this.#options, operation, key, async (signal) => {
-      this.#client ??= openContainer(
+    return runObjectStoreCall(this.#options, operation, key, async (signal) => {
+      this.#client ??= openAzureBlobContainer(
         this.#container,
         resolveAzureAccount(this.#options),
         this.#http,

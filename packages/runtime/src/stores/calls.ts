@@ -3,9 +3,9 @@ import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange } from '@relevo/base/object-store';
 
-export type Operation = 'write' | 'read' | 'list' | 'delete';
+export type ObjectStoreOperation = 'write' | 'read' | 'list' | 'delete';
 
-export interface CallOptions {
+export interface ObjectStoreCallOptions {
   readonly location: string;
   readonly timeoutMs: number;
   /** When this signal fires, all running calls to the object store are aborted. */
@@ -16,9 +16,9 @@ export interface CallOptions {
 export const isValidObjectKey = (key: string): boolean => /^[a-z\d-]+(\/[a-z\d-]+)*$/.test(key);
 
 /** Runs one store operation, and rejects at its deadline even if `run` cannot be interrupted. */
-export async function storeCall<Result>(
-  { location, timeoutMs, signal }: CallOptions,
-  operation: Operation,
+export async function runObjectStoreCall<Result>(
+  { location, timeoutMs, signal }: ObjectStoreCallOptions,
+  operation: ObjectStoreOperation,
   key: string,
   run: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
@@ -44,13 +44,14 @@ export async function storeCall<Result>(
   }
 }
 
-export const notFound = (): StoreError => new StoreError('NOT_FOUND', 'there is no such object');
+export const objectNotFoundError = (): StoreError =>
+  new StoreError('NOT_FOUND', 'there is no such object');
 
-export const tooShort = ({ position, length }: ByteRange): StoreError =>
+export const objectTooShortError = ({ position, length }: ByteRange): StoreError =>
   new StoreError(
     'DAMAGED',
     `the object has fewer than ${position + length} bytes; put back an intact copy of it`,
   );
 
-export const lengthOf = (parts: readonly Uint8Array[]): number =>
+export const totalLengthOfParts = (parts: readonly Uint8Array[]): number =>
   parts.reduce((sum, { length }) => sum + length, 0);

@@ -10,11 +10,17 @@ import { dirname, join } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
-import { syncAll, syncData } from '../file-sync.ts';
+import { fsyncFile, fdatasyncFile } from '../file-sync.ts';
 import { newBytes } from '../memory.ts';
-import { isValidObjectKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
-import type { CallOptions, Operation } from './calls.ts';
-import { acquireThread, releaseThread } from './store-threads.ts';
+import {
+  isValidObjectKey,
+  totalLengthOfParts,
+  objectNotFoundError,
+  runObjectStoreCall,
+  objectTooShortError,
+} from './calls.ts';
+import type { ObjectStoreCallOptions, ObjectStoreOperation } from './calls.ts';
+import { acquireObjectStoreThread, releaseObjectStoreThread } from './store-threads.ts';
 
 const TIMEOUT_MS = 60_000;
 /** A temporary file of this age belongs to a process that has died. */
@@ -26,12 +32,12 @@ const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
 
 export class DirectoryStore implements ObjectStore {
   readonly location: string;
-  readonly #options: CallOptions;
+  readonly #options: ObjectStoreCallOptions;
   readonly #temporary: string;
   #isCreated = false;
   #sweptAtMs = -Infinity;
 
-  constructor(location: string, options: Partial<Omit<CallOptions, 'location'>> = {}) {
+  constructor(location: string, options: Partial<Omit<ObjectStoreCallOptions, 'location'>> = {}) {
     this.location = location;
     this.#options = { location, timeoutMs: TIMEOUT_MS, ...options };
     this.#temporary = join(location, '.tmp');
@@ -44,8 +50,9 @@ export class DirectoryStore implements ObjectStore {
       try {
         await withFile(path, 'wx', async (file) => {
           const { bytesWritten } = await file.writev([...parts]);
-          if (bytesWritten < lengthOf(parts)) throw new Error('the volume is full: make room');
-          await syncData(file);
+          if (bytesWritten < totalLengthOfParts(parts))
+            throw new Error('the volume is full: make room');
+          await fdatasyncFile(file);
         });
         signal.throwIfAborted();
         await moveFile(path, join(this.location, key));
@@ -64,14 +71,14 @@ export class DirectoryStore implements ObjectStore {
       const bytes = range?.into ?? newBytes(length);
       for (let filled = 0; filled < length;) {
         const { bytesRead } = await file.read(bytes, filled, length - filled, position + filled);
-        if (bytesRead === 0) throw tooShort({ position, length });
+        if (bytesRead === 0) throw objectTooShortError({ position, length });
         filled += bytesRead;
       }
       return bytes;
     };
     return this.#call('read', key, async () => {
       const bytes = await this.#ifExists(withFile(join(this.location, key), 'r', read));
-      if (bytes === undefined) throw notFound();
+      if (bytes === undefined) throw objectNotFoundError();
       return bytes;
     });
   }
@@ -151,12 +158,12 @@ export class DirectoryStore implements ObjectStore {
   }
 
   #call<Result>(
-    operation: Operation,
+    operation: ObjectStoreOperation,
     key: string,
     run: (signal: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
-    return storeCall(this.#options, operation, key, async (signal) => {
-      await acquireThread(signal);
+    return runObjectStoreCall(this.#options, operation, key, async (signal) => {
+      await acquireObjectStoreThread(signal);
       try {
         return await run(signal);
       } catch (error) {
@@ -164,7 +171,7 @@ export class DirectoryStore implements ObjectStore {
         const advice = 'set archive.store to a directory that this user may read and write';
         throw new StoreError('REFUSED', `${messageOf(error)}; ${advice}`);
       } finally {
-        releaseThread();
+        releaseObjectStoreThread();
       }
     });
   }
@@ -199,7 +206,7 @@ async function moveFile(from: string, to: string): Promise<void> {
 /** Makes a folder's entries durable. Windows cannot sync a folder, but NTFS journals such changes itself. */
 async function syncFolder(path: string): Promise<void> {
   if (process.platform === 'win32') return;
-  await withFile(path, 'r', syncAll).catch(unlessMissing);
+  await withFile(path, 'r', fsyncFile).catch(unlessMissing);
 }
 
 /** Returns an error's `code`. It avoids `instanceof Error`, which is false for Node's own errors under jest. */

@@ -9,9 +9,9 @@ import type { SignatureV4Init } from '@smithy/signature-v4';
 
 const CREDENTIALS_TIMEOUT_MS = 10_000;
 
-export type Signer = Pick<SignatureV4, 'sign'>;
+export type S3RequestSigner = Pick<SignatureV4, 'sign'>;
 
-export function createSigner(region: string, httpsAgent: Agent): Signer {
+export function createS3RequestSigner(region: string, httpsAgent: Agent): S3RequestSigner {
   const credentials = defaultAwsCredentials(region, httpsAgent);
   return new SignatureV4({
     service: 's3',

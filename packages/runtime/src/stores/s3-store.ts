@@ -5,11 +5,23 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
-import { isValidObjectKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
-import type { CallOptions, Operation } from './calls.ts';
-import type { Signer } from './s3-signer.ts';
-import { StoreHttp, TIMEOUT_MS, isTransient, md5, rethrowTransient } from './store-http.ts';
-import type { Response } from './store-http.ts';
+import {
+  isValidObjectKey,
+  totalLengthOfParts,
+  objectNotFoundError,
+  runObjectStoreCall,
+  objectTooShortError,
+} from './calls.ts';
+import type { ObjectStoreCallOptions, ObjectStoreOperation } from './calls.ts';
+import type { S3RequestSigner } from './s3-signer.ts';
+import {
+  ObjectStoreHttpClient,
+  OBJECT_STORE_CALL_TIMEOUT_MS,
+  isTransientStoreError,
+  md5,
+  rethrowTransientStoreError,
+} from './store-http.ts';
+import type { ObjectStoreResponse } from './store-http.ts';
 
 const METHODS = { write: 'PUT', read: 'GET', list: 'GET', delete: 'DELETE' } as const;
 const RIGHTS = {
@@ -60,23 +72,27 @@ interface Request {
 
 export class S3Store implements ObjectStore {
   readonly location: string;
-  readonly #options: S3Options & CallOptions;
+  readonly #options: S3Options & ObjectStoreCallOptions;
   readonly #bucket: string;
   /** The prefix of all object keys. It is empty, or ends with `/`. */
   readonly #prefix: string;
   readonly #url: URL;
-  readonly #http: StoreHttp;
-  #signer: Promise<Signer> | undefined;
+  readonly #http: ObjectStoreHttpClient;
+  #signer: Promise<S3RequestSigner> | undefined;
 
   /** `location` is `s3://bucket/prefix`, without characters that a URL would escape. */
   constructor(location: string, options: S3Options) {
     const [, bucket = '', ...folders] = location.split('/').filter(Boolean);
     this.location = `s3://${[bucket, ...folders].join('/')}`;
-    this.#options = { timeoutMs: TIMEOUT_MS, ...options, location: this.location };
+    this.#options = {
+      timeoutMs: OBJECT_STORE_CALL_TIMEOUT_MS,
+      ...options,
+      location: this.location,
+    };
     this.#bucket = bucket;
     this.#prefix = [...folders, ''].join('/');
     this.#url = new URL(bucketUrl(bucket, options));
-    this.#http = new StoreHttp({
+    this.#http = new ObjectStoreHttpClient({
       ...options,
       endpointSetting: 'archive.s3.endpoint',
       authorityVariable: 'AWS_CA_BUNDLE',
@@ -87,7 +103,7 @@ export class S3Store implements ObjectStore {
     const { kmsKeyId = '' } = this.#options;
     const digest = await md5(parts);
     const headers = {
-      'content-length': `${lengthOf(parts)}`,
+      'content-length': `${totalLengthOfParts(parts)}`,
       'content-md5': digest,
       ...(kmsKeyId !== '' && {
         'x-amz-server-side-encryption': 'aws:kms',
@@ -99,10 +115,10 @@ export class S3Store implements ObjectStore {
       // MinIO may deny a write while a deletion removes its folder, so one denial proves nothing.
       if (!isRetry && response.headers['server'] === 'MinIO' && codeOf(response) === 'AccessDenied')
         throw new StoreError('UNAVAILABLE', 'the write was denied');
-      if (!isRetry || isTransient(this.#errorOf('write', response))) return undefined;
+      if (!isRetry || isTransientStoreError(this.#errorOf('write', response))) return undefined;
       // The retry was refused. With object lock, that happens if an earlier attempt did store the
       // object. So count the write as successful if the stored content matches.
-      const stored = await this.get(key).catch(rethrowTransient);
+      const stored = await this.get(key).catch(rethrowTransientStoreError);
       return stored && (await md5([stored])) === digest ? true : undefined;
     });
   }
@@ -113,16 +129,16 @@ export class S3Store implements ObjectStore {
     };
     return this.#call('read', key, { headers: headers ?? {} }, async (response) => {
       const { status, body } = response;
-      if (isMissing(response)) throw notFound();
+      if (isMissing(response)) throw objectNotFoundError();
       // Older Ceph answers 403 instead of 404 for a missing key, if the user may list only a prefix
       // of the bucket. Use a listing to find out whether the key exists.
       if (status === 403 && codeOf(response) === 'AccessDenied' && (await this.#isUnlisted(key)))
-        throw notFound();
+        throw objectNotFoundError();
       if (range === undefined) return status === 200 ? body : undefined;
       if (![200, 206, 416].includes(status)) return undefined;
       // If a proxy ignored the Range header and sent the whole object, cut out the range here.
       const bytes = body.subarray(status === 200 ? range.position : 0).subarray(0, range.length);
-      if (status === 416 || bytes.length < range.length) throw tooShort(range);
+      if (status === 416 || bytes.length < range.length) throw objectTooShortError(range);
       return bytes.length < body.length ? bytes.slice() : bytes;
     });
   }
@@ -158,20 +174,20 @@ export class S3Store implements ObjectStore {
 
   /** Whether a complete listing proves that there is no such object. */
   async #isUnlisted(key: string): Promise<boolean> {
-    const xml = await this.#listPage(key).catch(rethrowTransient);
+    const xml = await this.#listPage(key).catch(rethrowTransientStoreError);
     if (xml === undefined || textsOf(xml, 'IsTruncated')[0] === 'true') return false;
     return !textsOf(xml, 'Key').includes(this.#prefix + key);
   }
 
   /** Sends an S3 request with retries. `resultOf` returns undefined if the response is a failure. */
   #call<Result>(
-    operation: Operation,
+    operation: ObjectStoreOperation,
     key: string,
     request: Request,
-    resultOf: (response: Response, isRetry: boolean) => Promise<Result | undefined>,
+    resultOf: (response: ObjectStoreResponse, isRetry: boolean) => Promise<Result | undefined>,
   ): Promise<Result> {
     const path = this.#url.pathname + (operation === 'list' ? '' : this.#prefix + key);
-    return storeCall(this.#options, operation, key, (signal) =>
+    return runObjectStoreCall(this.#options, operation, key, (signal) =>
       this.#http.withRetries(
         signal,
         () => this.#send({ ...request, method: METHODS[operation], path }, signal),
@@ -193,10 +209,10 @@ export class S3Store implements ObjectStore {
       ...request
     }: Request & { method: string; path: string },
     signal: AbortSignal,
-  ): Promise<Response> {
+  ): Promise<ObjectStoreResponse> {
     const { protocol, hostname, host, origin } = this.#url;
     const { region } = this.#options;
-    this.#signer ??= import('./s3-signer.ts').then(({ createSigner }) =>
+    this.#signer ??= import('./s3-signer.ts').then(({ createS3RequestSigner: createSigner }) =>
       createSigner(region, this.#http.tlsAgent),
     );
     const unsigned = { ...request.headers, host, 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD' };
@@ -214,7 +230,10 @@ export class S3Store implements ObjectStore {
     return this.#http.send({ url, method, headers, parts }, signal);
   }
 
-  #errorOf(operation: Operation, { status, headers, body }: Response): StoreError {
+  #errorOf(
+    operation: ObjectStoreOperation,
+    { status, headers, body }: ObjectStoreResponse,
+  ): StoreError {
     const xml = utf8Decode(body);
     const [code = ''] = textsOf(xml, 'Code');
     const answer = `${this.#url.origin} answers ${status} ${code}`.trim();
@@ -273,9 +292,10 @@ export function bucketUrl(bucket: string, options: S3Options): string {
   return isVirtual && URL.canParse(virtual) ? virtual : `${server}/${bucket}/`;
 }
 
-const codeOf = ({ body }: Response): string | undefined => textsOf(utf8Decode(body), 'Code')[0];
+const codeOf = ({ body }: ObjectStoreResponse): string | undefined =>
+  textsOf(utf8Decode(body), 'Code')[0];
 
-const isMissing = (response: Response): boolean =>
+const isMissing = (response: ObjectStoreResponse): boolean =>
   response.status === 404 && codeOf(response) === 'NoSuchKey';
 
 /** Returns the text of each `<name>` element in the XML. Attributes and child elements are not supported. */

@@ -6,7 +6,7 @@ import { messageOf } from '@relevo/base/errors';
 import { ProxyAgent } from '../proxy-agent.ts';
 import { pemText } from '../tls-files.ts';
 
-export class StoreAgent extends ProxyAgent {
+export class ObjectStoreHttpsAgent extends ProxyAgent {
   constructor(options: AgentOptions) {
     super(options);
     if (!process.env['AWS_CA_BUNDLE']) return;

@@ -6,10 +6,10 @@ import { concatBytes } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
-import { StoreAgent } from './store-agent.ts';
+import { ObjectStoreHttpsAgent } from './store-agent.ts';
 
 /** The timeout of an object store call with its retries. It is enough for the largest upload at 2 Mbit/s. */
-export const TIMEOUT_MS = 300_000;
+export const OBJECT_STORE_CALL_TIMEOUT_MS = 300_000;
 const IDLE_TIMEOUT_MS = 15_000;
 const ATTEMPTS_MAX = 3;
 const RETRY: RetryPolicy = { initialMs: 100, maxMs: 1000 };
@@ -39,15 +39,15 @@ export interface SignedRequest {
   readonly parts: readonly Uint8Array[];
 }
 
-export interface Response {
+export interface ObjectStoreResponse {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
   readonly body: Uint8Array;
 }
 
-export class StoreHttp {
+export class ObjectStoreHttpClient {
   /** The pool of HTTPS connections. The AWS and Azure SDKs also use it to fetch credentials. */
-  readonly tlsAgent: StoreAgent;
+  readonly tlsAgent: ObjectStoreHttpsAgent;
   readonly #plainAgent: http.Agent;
   readonly #options: StoreHttpOptions & { readonly idleTimeoutMs: number };
   /** The times of the first and the latest response in the current streak of 503 or 429 responses. */
@@ -60,7 +60,7 @@ export class StoreHttp {
       maxSockets: CONNECTIONS_MAX,
       timeout: this.#options.idleTimeoutMs,
     };
-    this.tlsAgent = new StoreAgent(pool);
+    this.tlsAgent = new ObjectStoreHttpsAgent(pool);
     this.#plainAgent = new http.Agent(pool);
     options.signal?.addEventListener('abort', () => {
       this.tlsAgent.destroy();
@@ -71,8 +71,8 @@ export class StoreHttp {
   /** Sends a request, and retries it after HTTP 429 or 503, or if a callback throws a StoreError UNAVAILABLE. */
   async withRetries<Result>(
     signal: AbortSignal,
-    send: () => Promise<Response>,
-    resultOf: (response: Response, isRetry: boolean) => Promise<Result>,
+    send: () => Promise<ObjectStoreResponse>,
+    resultOf: (response: ObjectStoreResponse, isRetry: boolean) => Promise<Result>,
   ): Promise<Result> {
     const random = { float: Math.random };
     let slowSinceMs = Infinity;
@@ -85,7 +85,7 @@ export class StoreHttp {
           return await resultOf(response, attempt > 0);
         waitMs = Math.max(backoffMs(SLOW_DOWN_RETRY, attempt, random), retryAfterMs(response));
       } catch (error) {
-        if (!isTransient(error) || failures + 1 === ATTEMPTS_MAX) throw error;
+        if (!isTransientStoreError(error) || failures + 1 === ATTEMPTS_MAX) throw error;
         waitMs = backoffMs(RETRY, failures++, random);
       }
       await setTimeout(waitMs, undefined, { signal });
@@ -93,7 +93,10 @@ export class StoreHttp {
   }
 
   /** Makes one attempt, and reads the whole response. */
-  send({ url, method, headers, parts }: SignedRequest, signal: AbortSignal): Promise<Response> {
+  send(
+    { url, method, headers, parts }: SignedRequest,
+    signal: AbortSignal,
+  ): Promise<ObjectStoreResponse> {
     const { endpointSetting, authorityVariable, idleTimeoutMs } = this.#options;
     return new Promise((resolve, reject) => {
       const fail = ({ code = '', message }: NodeJS.ErrnoException): void => {
@@ -138,7 +141,7 @@ export class StoreHttp {
    * neither. It is tracked across requests, so that during a long outage new requests give up
    * quickly.
    */
-  #trackSlowDown(response: Response): number {
+  #trackSlowDown(response: ObjectStoreResponse): number {
     const [nowMs, known] = [performance.now(), this.#slowDown];
     const firstMs = known && nowMs - known.lastMs < SLOW_DOWN_MS_MAX ? known.firstMs : nowMs;
     this.#slowDown = isSlowDown(response) ? { firstMs, lastMs: nowMs } : undefined;
@@ -146,19 +149,19 @@ export class StoreHttp {
   }
 }
 
-const isSlowDown = ({ status }: Response): boolean => status === 503 || status === 429;
+const isSlowDown = ({ status }: ObjectStoreResponse): boolean => status === 503 || status === 429;
 
 /** Returns the delay that a Retry-After header asks for, in seconds or as a date, up to a limit. */
-function retryAfterMs({ headers: { 'retry-after': text = '' } }: Response): number {
+function retryAfterMs({ headers: { 'retry-after': text = '' } }: ObjectStoreResponse): number {
   const askedMs = /^[\d.]*$/.test(text) ? 1000 * Number(text) : Date.parse(text) - Date.now();
   return Math.min(askedMs || 0, RETRY_AFTER_MS_MAX);
 }
 
-export const isTransient = (error: unknown): boolean =>
+export const isTransientStoreError = (error: unknown): boolean =>
   error instanceof StoreError && error.code === 'UNAVAILABLE';
 
-export function rethrowTransient(error: unknown): undefined {
-  if (isTransient(error)) throw error;
+export function rethrowTransientStoreError(error: unknown): undefined {
+  if (isTransientStoreError(error)) throw error;
 }
 
 /** The digest in base64. */

@@ -2,7 +2,7 @@
 import type { Json, JsonObject } from '../exact-json.ts';
 import type { LogicalType } from './logical-types.ts';
 
-export const PRIMITIVES = [
+export const AVRO_PRIMITIVES = [
   'null',
   'boolean',
   'int',
@@ -12,8 +12,8 @@ export const PRIMITIVES = [
   'bytes',
   'string',
 ] as const;
-export type Kind =
-  | (typeof PRIMITIVES)[number]
+export type AvroTypeKind =
+  | (typeof AVRO_PRIMITIVES)[number]
   | 'record'
   | 'enum'
   | 'fixed'
@@ -22,9 +22,9 @@ export type Kind =
   | 'union';
 
 /** How values are represented: in a user's program, or as JSON. */
-export type Form = 'typed' | 'json';
+export type AvroValueForm = 'typed' | 'json';
 
-export interface Field {
+export interface AvroRecordField {
   readonly name: string;
   readonly type: AvroType;
   readonly aliases: readonly string[];
@@ -37,7 +37,7 @@ const NO_INDEXES: ReadonlyMap<string, number> = new Map();
 
 /** A parsed Avro type. One class serves all kinds, so that payload validation stays monomorphic in V8. */
 export class AvroType {
-  readonly kind: Kind;
+  readonly kind: AvroTypeKind;
   /** The full name of a named type, or else the kind. It is unique in a union. */
   readonly name: string;
   readonly shortName: string;
@@ -45,7 +45,7 @@ export class AvroType {
   readonly json: JsonObject;
   /** The aliases are full names. */
   aliases: readonly string[] = NONE;
-  fields: readonly Field[] = NONE;
+  fields: readonly AvroRecordField[] = NONE;
   symbols: readonly string[] = NONE;
   branches: readonly AvroType[] = NONE;
   /** The position of each field, symbol or branch, by its name. */
@@ -54,9 +54,9 @@ export class AvroType {
   items: AvroType = this;
   size = 0;
   logical: LogicalType | undefined = undefined;
-  #byShape: Partial<Record<Form, Map<string, AvroType[]>>> | undefined;
+  #byShape: Partial<Record<AvroValueForm, Map<string, AvroType[]>>> | undefined;
 
-  constructor(kind: Kind, json: JsonObject = {}, name: string = kind) {
+  constructor(kind: AvroTypeKind, json: JsonObject = {}, name: string = kind) {
     this.kind = kind;
     this.json = json;
     this.name = name;
@@ -75,7 +75,7 @@ export class AvroType {
     return this.logical?.name ?? (this.named ? `${this.kind} ${this.name}` : this.kind);
   }
 
-  field(name: string): Field | undefined {
+  field(name: string): AvroRecordField | undefined {
     return this.fields[this.indexes.get(name) ?? this.fields.length];
   }
 
@@ -84,7 +84,7 @@ export class AvroType {
   }
 
   /** Names the JavaScript type of a decoded value. A `long` gives "bigint", or "number" if `form` is 'json'. */
-  shape(form: Form): string {
+  shape(form: AvroValueForm): string {
     const typed = form === 'typed';
     if (this.logical) return typed && this.logical.name === 'timestamp-millis' ? 'Date' : 'string';
     switch (this.kind) {
@@ -108,7 +108,7 @@ export class AvroType {
   }
 
   /** Whether this union's values must name their branch, as in `{ "int": 1 }`, because two branches look alike. */
-  wraps(form: Form): boolean {
+  wraps(form: AvroValueForm): boolean {
     const groups = this.#groups(form);
     if (groups.size < this.branches.length) return true;
     // JSON has no NaN, so we write "NaN". If the union also has a string branch, we must write `{
@@ -123,11 +123,11 @@ export class AvroType {
   }
 
   /** Returns the union's branches whose values have this JavaScript type, such as `string` or `Date`. */
-  branchesLike(shape: string, form: Form): readonly AvroType[] {
+  branchesLike(shape: string, form: AvroValueForm): readonly AvroType[] {
     return this.#groups(form).get(shape) ?? NONE;
   }
 
-  #groups(form: Form): ReadonlyMap<string, readonly AvroType[]> {
+  #groups(form: AvroValueForm): ReadonlyMap<string, readonly AvroType[]> {
     let groups = (this.#byShape ??= {})[form];
     if (groups === undefined) {
       groups = this.#byShape[form] = new Map();

@@ -4,16 +4,16 @@
  */
 import { exactJsonText } from '../exact-json.ts';
 import type { JsonObject } from '../exact-json.ts';
-import { PRIMITIVES } from './avro-type.ts';
-import type { AvroType, Field } from './avro-type.ts';
+import { AVRO_PRIMITIVES } from './avro-type.ts';
+import type { AvroType, AvroRecordField } from './avro-type.ts';
 
 const TYPE_KEYS = 'type name namespace doc aliases fields items values symbols size'.split(' ');
 const ENUM_KEYS = [...TYPE_KEYS, 'default'];
 const FIELD_KEYS = 'name type doc default order aliases'.split(' ');
-const KEYWORDS = new Set([...PRIMITIVES, 'record', 'enum', 'fixed', 'array', 'map', 'union']);
+const KEYWORDS = new Set([...AVRO_PRIMITIVES, 'record', 'enum', 'fixed', 'array', 'map', 'union']);
 
 /** Serializes a schema as JSON text. A type for which `defined` returns true appears only by its name. */
-export function canonicalText(
+export function canonicalAvroSchemaText(
   root: AvroType,
   defined: (name: string) => boolean,
   sorted = false,
@@ -34,7 +34,7 @@ export function canonicalText(
     );
 
   function fieldText(
-    { name, type, json, aliases, default: value }: Field,
+    { name, type, json, aliases, default: value }: AvroRecordField,
     namespace: string,
   ): string {
     const direction = typeof json['order'] === 'string' ? json['order'].toLowerCase() : undefined;

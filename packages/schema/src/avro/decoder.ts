@@ -1,26 +1,26 @@
 /** Decodes an Avro payload, and converts its values from the writer's schema to the reader's schema. */
-import { ExactNumber, setOwn } from '../exact-json.ts';
-import { guidOf } from '../framing.ts';
+import { ExactNumber, setOwnProperty } from '../exact-json.ts';
+import { schemaGuidFromBytes } from '../framing.ts';
 import { PayloadError } from '../schema.ts';
-import type { AvroType, Field, Form } from './avro-type.ts';
-import { Encoder } from './encoder.ts';
+import type { AvroType, AvroRecordField, AvroValueForm } from './avro-type.ts';
+import { AvroValueEncoder } from './encoder.ts';
 import { decimalText, floorDivide, isTemporal, temporalText } from './logical-types.ts';
-import { NO_DEFAULT, mismatch } from './resolution.ts';
+import { MISSING_FIELD_DEFAULT_MESSAGE, avroTypeMismatchMessage } from './resolution.ts';
 import type { SchemaResolution } from './resolution.ts';
-import { Scanner } from './scanner.ts';
-import { STEPS_MAX } from './walk.ts';
+import { AvroPayloadScanner } from './scanner.ts';
+import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 interface DecoderOptions {
-  readonly form: Form;
+  readonly form: AvroValueForm;
   readonly resolution: SchemaResolution;
   readonly steps: number;
 }
 
 /** Caches defaults in encoded form. They are decoded for each record, so that records share no arrays or objects. */
-const encodedDefaults = new WeakMap<Field, Uint8Array>();
+const encodedDefaults = new WeakMap<AvroRecordField, Uint8Array>();
 
-export class Decoder extends Scanner {
-  readonly #form: Form;
+export class AvroValueDecoder extends AvroPayloadScanner {
+  readonly #form: AvroValueForm;
   readonly #resolution: SchemaResolution;
 
   constructor(writer: AvroType, bytes: Uint8Array, { form, resolution, steps }: DecoderOptions) {
@@ -40,7 +40,8 @@ export class Decoder extends Scanner {
     const reader =
       expected === written
         ? writer
-        : (this.#resolution.target(expected, writer) ?? this.fail(mismatch(expected, writer)));
+        : (this.#resolution.target(expected, writer) ??
+          this.fail(avroTypeMismatchMessage(expected, writer)));
     const value = this.#value(reader, writer);
     this.#spendOnText(typeof value === 'string' ? value.length : 8);
     if (expected.kind !== 'union' || value === null) return value;
@@ -93,7 +94,7 @@ export class Decoder extends Scanner {
         this.blocks(writer, () => {
           const key = this.#string(this.long());
           this.#spendOnText(300 + key.length);
-          setOwn(map, key, this.#read(reader.items, writer.items));
+          setOwnProperty(map, key, this.#read(reader.items, writer.items));
         });
         return map;
       }
@@ -119,35 +120,35 @@ export class Decoder extends Scanner {
         this.spend(this.at - start);
         this.at = start;
         this.#spendOnText(name.length);
-        setOwn(record, name, this.#read(type, source.type));
+        setOwnProperty(record, name, this.#read(type, source.type));
       }
       this.depth--;
     }
     for (const field of added) {
       this.enter(field.name);
-      setOwn(record, field.name, this.#default(field));
+      setOwnProperty(record, field.name, this.#default(field));
       this.depth--;
     }
     return record;
   }
 
-  #default(field: Field): unknown {
-    if (field.default === undefined) this.fail(NO_DEFAULT);
+  #default(field: AvroRecordField): unknown {
+    if (field.default === undefined) this.fail(MISSING_FIELD_DEFAULT_MESSAGE);
     this.spend(30);
     try {
       let bytes = encodedDefaults.get(field);
       if (bytes === undefined) {
-        const encoder = new Encoder(STEPS_MAX);
+        const encoder = new AvroValueEncoder(AVRO_WORK_STEPS_MAX);
         bytes = encoder.payload(field.type, field.default, 'default');
         encodedDefaults.set(field, bytes);
-        this.spend(STEPS_MAX - encoder.stepsLeft);
+        this.spend(AVRO_WORK_STEPS_MAX - encoder.stepsLeft);
       }
       const options = {
         form: this.#form,
         resolution: this.#resolution,
         steps: this.stepsLeft - bytes.length,
       };
-      const decoder = new Decoder(field.type, bytes, options);
+      const decoder = new AvroValueDecoder(field.type, bytes, options);
       const value = decoder.decode(field.type);
       this.stepsLeft = decoder.stepsLeft;
       return value;
@@ -174,7 +175,8 @@ export class Decoder extends Scanner {
     const [to, from] = [reader.logical, writer.logical];
     if (!isTemporal(to)) return reader.shape(this.#form) === 'bigint' ? BigInt(value) : value;
     if (isTemporal(from) && from !== to) {
-      if ((from.family === 'time') !== (to.family === 'time')) this.fail(mismatch(reader, writer));
+      if ((from.family === 'time') !== (to.family === 'time'))
+        this.fail(avroTypeMismatchMessage(reader, writer));
       value = floorDivide(BigInt(value) * from.unitNs, to.unitNs);
     }
     this.spend(100);
@@ -219,6 +221,6 @@ export class Decoder extends Scanner {
     if (!to && this.#form === 'json') return this.buffer.toString('base64', start, this.at);
     this.spend(50);
     const bytes = this.bytes.subarray(start, this.at);
-    return to ? guidOf(bytes) : new Uint8Array(bytes);
+    return to ? schemaGuidFromBytes(bytes) : new Uint8Array(bytes);
   }
 }

@@ -3,16 +3,16 @@ import { Buffer } from 'node:buffer';
 import { ByteWriter } from '@relevo/base/bytes';
 import { ExactNumber } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
-import type { AvroType, Field, Form } from './avro-type.ts';
+import type { AvroType, AvroRecordField, AvroValueForm } from './avro-type.ts';
 import {
   DECIMAL_BYTES_MAX,
   bytesOfInteger,
   isTemporal,
   parseTemporal,
   temporalText,
-  unscaledOf,
+  toUnscaledDecimal,
 } from './logical-types.ts';
-import { TOO_MANY_VALUES, valuesMax } from './scanner.ts';
+import { TOO_MANY_VALUES, avroPayloadValuesMax } from './scanner.ts';
 import { AvroTraversal } from './walk.ts';
 
 /**
@@ -20,7 +20,7 @@ import { AvroTraversal } from './walk.ts';
  * `default` in an Avro schema. With `lax-default`, any string is a valid enum, bytes or fixed, as
  * in Java. With `written-default`, a decimal must also fit its precision.
  */
-type InputForm = Form | 'default' | 'lax-default' | 'written-default';
+type InputForm = AvroValueForm | 'default' | 'lax-default' | 'written-default';
 
 const isDefault = (form: InputForm) =>
   form === 'default' || form === 'lax-default' || form === 'written-default';
@@ -29,7 +29,7 @@ const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const FLOAT = Buffer.alloc(4);
 const DOUBLE = Buffer.alloc(8);
 
-export class Encoder extends AvroTraversal {
+export class AvroValueEncoder extends AvroTraversal {
   readonly #out = new ByteWriter(2048);
   #values = 0;
 
@@ -38,7 +38,7 @@ export class Encoder extends AvroTraversal {
     if (type.kind === 'bytes') return this.#bytesOf(type, value, form);
     this.#out.reset();
     this.#write(type, value, form);
-    if (this.#values > valuesMax(this.#out.length)) this.fail(TOO_MANY_VALUES);
+    if (this.#values > avroPayloadValuesMax(this.#out.length)) this.fail(TOO_MANY_VALUES);
     return this.#out.finish();
   }
 
@@ -71,7 +71,9 @@ export class Encoder extends AvroTraversal {
       case 'enum': {
         if (typeof value !== 'string') this.#expected(`a symbol of ${type.label}`, value);
         const index = form === 'lax-default' ? 0 : type.indexes.get(value);
-        return out.varint(index ?? this.fail(`expected one of ${listOf(type.symbols, String)}`));
+        return out.varint(
+          index ?? this.fail(`expected one of ${formatItemList(type.symbols, String)}`),
+        );
       }
       case 'array':
         if (!Array.isArray(value)) this.#expected('an array', value);
@@ -146,7 +148,7 @@ export class Encoder extends AvroTraversal {
       }
     }
     if (failure !== undefined && isObject(value)) throw failure;
-    this.#expected(`one of ${listOf(type.branches, (branch) => branch.label)}`, value);
+    this.#expected(`one of ${formatItemList(type.branches, (branch) => branch.label)}`, value);
   }
 
   #readings(union: AvroType, value: unknown, form: InputForm): [AvroType, unknown][] {
@@ -170,7 +172,7 @@ export class Encoder extends AvroTraversal {
       if (named) return [[named, value[name]]];
     }
     if (branches.length > 1 && shape !== 'number') {
-      const names = listOf(branches, (branch) => branch.name);
+      const names = formatItemList(branches, (branch) => branch.name);
       this.fail(`the union is ambiguous; write {"NAME": value}, where NAME is one of ${names}`);
     }
     if (branches.length > 1)
@@ -197,7 +199,7 @@ export class Encoder extends AvroTraversal {
         this.fail(`expected a ${logical.name} like ${temporalText(0n, logical)}`);
     } else if (typeof value === 'bigint') integer = value;
     else if (typeof value !== 'string' || (kind === 'long' && form === 'json'))
-      integer = unscaledOf(value, 19, 0);
+      integer = toUnscaledDecimal(value, 19, 0);
     const bits = kind === 'int' ? 32 : 64;
     if (integer === undefined || BigInt.asIntN(bits, integer) !== integer)
       this.#expected(
@@ -243,7 +245,7 @@ export class Encoder extends AvroTraversal {
     if (logical?.family === 'decimal') {
       if (size > DECIMAL_BYTES_MAX) this.fail(`a decimal has more than ${DECIMAL_BYTES_MAX} bytes`);
       this.spend(80 + 2 * logical.precision + size);
-      const unscaled = unscaledOf(value, logical.precision, logical.scale);
+      const unscaled = toUnscaledDecimal(value, logical.precision, logical.scale);
       if (unscaled === undefined) this.fail(`expected a number that fits ${logical.name} exactly`);
       return bytesOfInteger(unscaled, kind === 'fixed' ? size : undefined);
     }
@@ -277,10 +279,10 @@ const isDate = (value: unknown): value is Date => shapeOf(value) === 'Date';
 const isBytes = (value: unknown): value is Uint8Array => shapeOf(value) === 'Uint8Array';
 
 /** Reads a field's value, including from a class's getter, but never from `Object.prototype`. */
-const propertyOf = (value: Record<string, unknown>, { name }: Field): unknown =>
+const propertyOf = (value: Record<string, unknown>, { name }: AvroRecordField): unknown =>
   Object.hasOwn(value, name) || !(name in Object.prototype) ? value[name] : undefined;
 
-export const listOf = <T>(items: readonly T[], text: (item: T) => string): string =>
+export const formatItemList = <T>(items: readonly T[], text: (item: T) => string): string =>
   items.slice(0, 10).map(text).join(', ') + (items.length > 10 ? ', …' : '');
 
 /** The number of decimal digits of a big-endian integer in two's complement. */

@@ -8,18 +8,18 @@ export type Infer<S, D, Input, NS extends string = ''> = S extends readonly (inf
   : Value<Resolve<S, NS, D>, D, Input>;
 
 /** The named types that a schema defines. */
-export type Definitions<S, NS extends string = ''> = S extends readonly (infer B)[]
-  ? Definitions<B, NS>
+export type AvroNamedTypes<S, NS extends string = ''> = S extends readonly (infer B)[]
+  ? AvroNamedTypes<B, NS>
   : S extends Named
     ? | Define<S, NS>
       | (S extends { fields: readonly (infer F)[] }
-          ? Definitions<TypeOf<F>, Define<S, NS>['namespace']>
+          ? AvroNamedTypes<TypeOf<F>, Define<S, NS>['namespace']>
           : never)
     : S extends { items: infer I } | { values: infer I }
-      ? Definitions<I, NS>
+      ? AvroNamedTypes<I, NS>
       : never;
 
-export interface Primitives {
+export interface AvroPrimitiveTypeMap {
   null: null;
   boolean: boolean;
   int: number;
@@ -31,7 +31,11 @@ export interface Primitives {
 }
 
 /** An Avro type whose name has been looked up: its full name, its namespace and its definition. */
-export interface Resolved<Name extends string = string, NS extends string = string, S = unknown> {
+export interface ResolvedAvroType<
+  Name extends string = string,
+  NS extends string = string,
+  S = unknown,
+> {
   name: Name;
   namespace: NS;
   schema: S;
@@ -53,7 +57,7 @@ type FullName<S extends Named, NS extends string> = Qualify<
   S['name'],
   S extends { namespace: infer Own extends string } ? Own : NS
 >;
-type Define<S extends Named, NS extends string> = Resolved<
+type Define<S extends Named, NS extends string> = ResolvedAvroType<
   FullName<S, NS>,
   NamespaceOf<FullName<S, NS>>,
   S
@@ -62,13 +66,16 @@ type Or<T, Otherwise> = [T] extends [never] ? Otherwise : T;
 
 type Resolve<S, NS extends string, D> = S extends Named
   ? Define<S, NS>
-  : S extends { type: infer Name extends keyof Primitives | 'array' | 'map' }
-    ? Resolved<Name, NS, S>
+  : S extends { type: infer Name extends keyof AvroPrimitiveTypeMap | 'array' | 'map' }
+    ? ResolvedAvroType<Name, NS, S>
     : S extends { type: infer Name extends string }
-      ? Or<Extract<D, { name: Qualify<Name, NS> }>, Or<Extract<D, { name: Name }>, Resolved>>
+      ? Or<
+          Extract<D, { name: Qualify<Name, NS> }>,
+          Or<Extract<D, { name: Name }>, ResolvedAvroType>
+        >
       : S extends string
         ? Resolve<{ type: S }, NS, D>
-        : Resolved;
+        : ResolvedAvroType;
 
 type Textual =
   | { type: 'enum' }
@@ -80,7 +87,7 @@ type Textual =
       logicalType: 'time-micros' | `${'local-' | ''}timestamp-${'millis' | 'micros' | 'nanos'}`;
     };
 
-interface Shapes extends Primitives {
+interface Shapes extends AvroPrimitiveTypeMap {
   fixed: Uint8Array;
   array: [];
   map: { object: true };
@@ -97,19 +104,19 @@ type Shape<R> = R extends { schema: { type: 'long'; logicalType: 'timestamp-mill
       : unknown;
 
 type Union<R, D, Input> = true extends Ambiguous<R> ? Wrapped<R, D, Input> : Value<R, D, Input>;
-type Ambiguous<R, All = R> = R extends Resolved
+type Ambiguous<R, All = R> = R extends ResolvedAvroType
   ? Shape<R> extends Shape<Exclude<All, { name: R['name'] }>>
     ? true
     : false
   : never;
 type Wrapped<R, D, Input> = R extends { name: 'null' }
   ? null
-  : R extends Resolved
+  : R extends ResolvedAvroType
     ? { [Name in R['name']]: Value<R, D, Input> }
     : never;
 
 type Value<R, D, Input> =
-  R extends Resolved<string, infer NS, infer S>
+  R extends ResolvedAvroType<string, infer NS, infer S>
     ? S extends { type: 'record' | 'error'; fields: readonly (infer F)[] }
       ? Fields<Properties<F, Input extends true ? { default: unknown } : never>, D, Input, NS>
       : S extends { type: 'array'; items: infer I }

@@ -7,16 +7,19 @@ import type { JsonObject } from '../exact-json.ts';
 const DECIMAL_DIGITS_MAX = 1000;
 export const DECIMAL_BYTES_MAX = 512;
 
-export type LogicalType = Decimal | Temporal | { readonly family: 'uuid'; readonly name: 'uuid' };
+export type LogicalType =
+  | AvroDecimalType
+  | AvroTemporalType
+  | { readonly family: 'uuid'; readonly name: 'uuid' };
 
-export interface Decimal {
+export interface AvroDecimalType {
   readonly family: 'decimal';
   readonly name: string;
   readonly precision: number;
   readonly scale: number;
 }
 
-export interface Temporal {
+export interface AvroTemporalType {
   readonly family: 'date' | 'time' | 'timestamp' | 'local-timestamp';
   readonly name: string;
   readonly unitNs: bigint;
@@ -27,7 +30,7 @@ export interface Temporal {
 const SECOND_NS = 1_000_000_000n;
 const DAY_NS = 86_400n * SECOND_NS;
 
-const TEMPORALS = new Map<unknown, Temporal>([
+const TEMPORALS = new Map<unknown, AvroTemporalType>([
   ['date', { family: 'date', name: 'date', unitNs: DAY_NS, digits: 0 }],
 ]);
 for (const family of ['time', 'timestamp', 'local-timestamp'] as const) {
@@ -57,7 +60,7 @@ export function logicalTypeOf(kind: string, json: JsonObject): LogicalType | und
 export const isCount = (value: unknown): value is number =>
   typeof value === 'number' && value >= 0 && (value | 0) === value;
 
-export const isTemporal = (type: LogicalType | undefined): type is Temporal =>
+export const isTemporal = (type: LogicalType | undefined): type is AvroTemporalType =>
   type !== undefined && 'unitNs' in type;
 
 /** How many decimal digits a signed integer of this many bytes holds. The result is not rounded. */
@@ -72,7 +75,11 @@ export function decimalText(unscaled: bigint, scale: number): string {
 }
 
 /** The number times 10^scale, if that is an integer of at most `precision` digits. */
-export function unscaledOf(value: unknown, precision: number, scale: number): bigint | undefined {
+export function toUnscaledDecimal(
+  value: unknown,
+  precision: number,
+  scale: number,
+): bigint | undefined {
   if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return undefined;
   const numeric = typeof value === 'number' || typeof value === 'bigint';
   const text = value instanceof ExactNumber ? value.text : numeric ? String(value) : value;
@@ -97,7 +104,7 @@ export function bytesOfInteger(value: bigint, size?: number): Uint8Array {
 }
 
 /** Formats a date or time as ISO 8601. If it is out of range, returns the raw number `count` as a string. */
-export function temporalText(count: bigint, { family, unitNs, digits }: Temporal): string {
+export function temporalText(count: bigint, { family, unitNs, digits }: AvroTemporalType): string {
   const ns = count * unitNs;
   const seconds = floorDivide(ns, SECOND_NS);
   const date = new Date(Number(seconds) * 1000);
@@ -114,7 +121,7 @@ const ISO_8601 =
   /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)(?:\.(\d{1,9}))?)?(Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?$/i;
 
 /** Parses an ISO 8601 date or time into Avro's integer. Only a `timestamp` has a UTC offset, and it must have one. */
-export function parseTemporal(text: string, type: Temporal): bigint | undefined {
+export function parseTemporal(text: string, type: AvroTemporalType): bigint | undefined {
   if (/^-?\d{1,19}$/.test(text))
     return temporalText(BigInt(text), type) === text ? BigInt(text) : undefined;
   const { family, unitNs } = type;

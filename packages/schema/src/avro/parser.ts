@@ -2,16 +2,16 @@
 import { Buffer } from 'node:buffer';
 import { isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
+import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
-import { AvroType, PRIMITIVES } from './avro-type.ts';
-import type { Field } from './avro-type.ts';
-import { canonicalText } from './canonical.ts';
-import { Encoder } from './encoder.ts';
+import { AvroType, AVRO_PRIMITIVES } from './avro-type.ts';
+import type { AvroRecordField } from './avro-type.ts';
+import { canonicalAvroSchemaText } from './canonical.ts';
+import { AvroValueEncoder } from './encoder.ts';
 import { isCount, logicalTypeOf } from './logical-types.ts';
-import { STEPS_MAX } from './walk.ts';
+import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 /** How strictly to parse. `strict` rejects invalid names and defaults; `literal` also rejects invalid decimals. */
 type Checks = 'none' | 'strict' | 'literal';
@@ -24,11 +24,11 @@ const FULL_NAME = /^(?:[\p{L}_][\p{L}\p{Nd}_]*(?:\.|$))+$/u;
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\.[^"\\]*)*"?|\/\/.*|\/\*[^]*?(?:\*\/|$)/g;
 
 /** Parses a schema and its references, or throws a `SchemaError`. `imported` has the names that references define. */
-export function parseTypes(
+export function parseAvroTypes(
   { text, imports }: SchemaSource,
   checks: Checks = 'none',
 ): { root: AvroType; imported: ReadonlySet<string> } {
-  checkSourceSize({ text, imports });
+  checkSchemaSourceSize({ text, imports });
   const scope: Scope = { types: new Map(), parts: 0 };
   for (const each of imports)
     new Parser(each.text, scope, 'none', `reference "${each.name}", `).parse();
@@ -36,17 +36,22 @@ export function parseTypes(
   return { root: new Parser(text, scope, checks, '').parse(), imported };
 }
 
-export function checkSourceSize({ text, imports }: SchemaSource): void {
+export function checkSchemaSourceSize({ text, imports }: SchemaSource): void {
   const bytes = Buffer.byteLength(text);
   if (bytes > SCHEMA_BYTES_MAX)
     throw new SchemaError(`the schema has more than ${SCHEMA_BYTES_MAX} bytes`);
   if (imports.length > IMPORTS_MAX)
     throw new SchemaError(`the schema has more than ${IMPORTS_MAX} references`);
-  if (imports.reduce((sum, each) => sum + Buffer.byteLength(each.text), bytes) > SOURCE_BYTES_MAX)
-    throw new SchemaError(`the schema and its references have more than ${SOURCE_BYTES_MAX} bytes`);
+  if (
+    imports.reduce((sum, each) => sum + Buffer.byteLength(each.text), bytes) >
+    SCHEMA_WITH_IMPORTS_BYTES_MAX
+  )
+    throw new SchemaError(
+      `the schema and its references have more than ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes`,
+    );
 }
 
-export function sourceOf(root: SchemaDefinition): SchemaSource {
+export function avroSchemaSourceOf(root: SchemaDefinition): SchemaSource {
   const names = new Map<string, string>();
   const visit = ({ references }: SchemaDefinition): void => {
     for (const { name, definition } of references) {
@@ -72,7 +77,7 @@ class Parser {
   readonly #scope: Scope;
   readonly #checks: Checks;
   readonly #origin: string;
-  readonly #defaults: [Field, Place][] = [];
+  readonly #defaults: [AvroRecordField, Place][] = [];
   readonly #unfinished = new Set<string>();
 
   constructor(text: string, scope: Scope, checks: Checks, origin: string) {
@@ -93,7 +98,7 @@ class Parser {
     }
     const root = this.#type(json, '', undefined);
     // Validate defaults after parsing, because a field's type may be the record that contains it.
-    const encoder = new Encoder(STEPS_MAX / 2);
+    const encoder = new AvroValueEncoder(AVRO_WORK_STEPS_MAX / 2);
     for (const [field, place] of this.#defaults) {
       try {
         encoder.payload(field.type, field.default, 'lax-default');
@@ -112,7 +117,7 @@ class Parser {
     if (given === null) this.#fail(place, 'the type "null" needs quotes');
     if (!isJsonObject(json)) this.#fail(place, 'a type must be a name, an object or an array');
     const name = this.#name(json['type'], [place, 'type']);
-    const primitive = PRIMITIVES.find((each) => each === name);
+    const primitive = AVRO_PRIMITIVES.find((each) => each === name);
     if (primitive) return this.#withLogicalType(new AvroType(primitive, json), place);
     if (json === given) {
       const kind = name === 'error' ? 'record' : COMPLEX.find((each) => each === name);
@@ -128,7 +133,7 @@ class Parser {
     if (found) return found;
     const hint = COMPLEX.some((each) => each === name)
       ? `write {"type": "${name}", …} in its place`
-      : `define it before this place, add a reference, or use one of ${PRIMITIVES.join(', ')}`;
+      : `define it before this place, add a reference, or use one of ${AVRO_PRIMITIVES.join(', ')}`;
     return this.#fail([place, 'type'], `the type "${name}" is unknown; ${hint}`);
   }
 
@@ -160,7 +165,11 @@ class Parser {
       FULL_NAME,
     );
     const type = new AvroType(kind, json, name);
-    if (type.shortName === '' || name.startsWith('.') || PRIMITIVES.some((each) => each === name))
+    if (
+      type.shortName === '' ||
+      name.startsWith('.') ||
+      AVRO_PRIMITIVES.some((each) => each === name)
+    )
       this.#fail(at('name'), `a type cannot be called "${name}"`);
     const { namespace } = type;
     const earlier = this.#scope.types.get(name);
@@ -192,11 +201,12 @@ class Parser {
     this.#unfinished.delete(name);
     if (!earlier) return this.#withLogicalType(type, place);
     // A type may be defined twice if both definitions are equal, as when two imports contain it.
-    const textOf = (each: AvroType) => canonicalText(each, (other) => other !== name, true);
+    const textOf = (each: AvroType) =>
+      canonicalAvroSchemaText(each, (other) => other !== name, true);
     return textOf(earlier) === textOf(type) ? earlier : clash();
   }
 
-  #field(json: Json, namespace: string, place: Place): Field {
+  #field(json: Json, namespace: string, place: Place): AvroRecordField {
     if (!isJsonObject(json)) this.#fail(place, 'a field must be an object with "name" and "type"');
     const name = this.#name(json['name'], [place, 'name'], NAME);
     const type = this.#type(json['type'], namespace, [place, 'type']);

@@ -2,17 +2,17 @@
  * Avro's schema resolution: matches the fields and union branches of a reader's schema to those of
  * a writer's. It judges compatibility as Avro's Java library does, which Confluent's registry uses.
  */
-import { DEPTH_MAX } from '../limits.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
-import type { Finding } from '../schema.ts';
-import type { AvroType, Field, Kind } from './avro-type.ts';
-import { listOf } from './encoder.ts';
-import { STEPS_MAX } from './walk.ts';
+import type { SchemaFinding } from '../schema.ts';
+import type { AvroType, AvroRecordField, AvroTypeKind } from './avro-type.ts';
+import { formatItemList } from './encoder.ts';
+import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
-export const FINDINGS_MAX = 20;
+export const AVRO_COMPATIBILITY_FINDINGS_MAX = 20;
 
 /** For each writer's type, the other types that a reader may promote it to. */
-const PROMOTIONS: Partial<Record<Kind, readonly Kind[]>> = {
+const PROMOTIONS: Partial<Record<AvroTypeKind, readonly AvroTypeKind[]>> = {
   int: ['long', 'float', 'double'],
   long: ['float', 'double'],
   float: ['double'],
@@ -27,7 +27,7 @@ const matches = (reader: AvroType, writer: AvroType): boolean =>
       (reader.shortName === writer.shortName || reader.aliases.includes(writer.name))
     : PROMOTIONS[writer.kind]?.includes(reader.kind) === true;
 
-export function mismatch(reader: AvroType, writer: AvroType): string {
+export function avroTypeMismatchMessage(reader: AvroType, writer: AvroType): string {
   if (reader.kind === 'union') return `the reader's union has no branch for ${writer.label}`;
   const text = `${writer.label} cannot be read as ${reader.label}`;
   if (reader.kind !== writer.kind || !reader.named) return text;
@@ -36,10 +36,10 @@ export function mismatch(reader: AvroType, writer: AvroType): string {
   return `${text}; give the reader the alias "${writer.namespace}.${writer.shortName}"`;
 }
 
-export const NO_DEFAULT =
+export const MISSING_FIELD_DEFAULT_MESSAGE =
   "the writer's schema lacks this field, and the reader's has no default for it";
 
-export class TypePairMap<T> {
+export class AvroTypePairMap<T> {
   readonly #byReader = new Map<AvroType, Map<AvroType, T>>();
 
   get(reader: AvroType, writer: AvroType): T | undefined {
@@ -55,21 +55,24 @@ export class TypePairMap<T> {
 
 interface RecordPlan {
   /** For each field of the writer, the fields of the reader that get its value. */
-  readonly targets: readonly (readonly [source: Field, targets: readonly Field[]])[];
+  readonly targets: readonly (readonly [
+    source: AvroRecordField,
+    targets: readonly AvroRecordField[],
+  ])[];
   /** The fields that only the reader has. */
-  readonly added: readonly Field[];
+  readonly added: readonly AvroRecordField[];
 }
 
 /** Resolves reader types against writer types. Its methods throw a `PayloadError` once their work budget is spent. */
 export class SchemaResolution {
-  #stepsLeft = STEPS_MAX;
-  readonly #verdicts = new TypePairMap<readonly Finding[]>();
-  readonly #candidates = new TypePairMap<readonly AvroType[]>();
-  readonly #branches = new TypePairMap<AvroType | undefined>();
-  readonly #plans = new TypePairMap<RecordPlan>();
+  #stepsLeft = AVRO_WORK_STEPS_MAX;
+  readonly #verdicts = new AvroTypePairMap<readonly SchemaFinding[]>();
+  readonly #candidates = new AvroTypePairMap<readonly AvroType[]>();
+  readonly #branches = new AvroTypePairMap<AvroType | undefined>();
+  readonly #plans = new AvroTypePairMap<RecordPlan>();
 
   spend(steps: number, depth = 0): void {
-    if (depth > 3 * DEPTH_MAX) this.#stepsLeft = -1;
+    if (depth > 3 * SCHEMA_NESTING_DEPTH_MAX) this.#stepsLeft = -1;
     if ((this.#stepsLeft -= steps) < 0)
       throw new PayloadError({
         path: '',
@@ -78,7 +81,7 @@ export class SchemaResolution {
   }
 
   /** Lists why `reader` cannot read `writer`. Each finding's path begins with a dot or a bracket. */
-  incompatibilities(reader: AvroType, writer: AvroType, depth = 0): readonly Finding[] {
+  incompatibilities(reader: AvroType, writer: AvroType, depth = 0): readonly SchemaFinding[] {
     this.spend(15, depth);
     if (!writer.named) return this.#compare(reader, writer, depth + 1);
     const known = this.#verdicts.get(reader, writer);
@@ -106,8 +109,10 @@ export class SchemaResolution {
     const known = this.#plans.get(reader, writer);
     if (known) return known;
     this.spend(20 * writer.fields.length);
-    const targets = new Map<Field, Field[]>(writer.fields.map((field) => [field, []]));
-    const added: Field[] = [];
+    const targets = new Map<AvroRecordField, AvroRecordField[]>(
+      writer.fields.map((field) => [field, []]),
+    );
+    const added: AvroRecordField[] = [];
     for (const field of reader.fields) {
       const [source] = this.#sources(field, writer);
       (source ? targets.get(source) : added)?.push(field);
@@ -115,7 +120,7 @@ export class SchemaResolution {
     return this.#plans.set(reader, writer, { targets: [...targets], added });
   }
 
-  #sources({ name, aliases }: Field, writer: AvroType): Field[] {
+  #sources({ name, aliases }: AvroRecordField, writer: AvroType): AvroRecordField[] {
     this.spend(15 + 10 * aliases.length);
     return [name, ...aliases]
       .map((each) => writer.field(each))
@@ -135,11 +140,11 @@ export class SchemaResolution {
     return this.#candidates.set(reader, writer, found);
   }
 
-  #compare(reader: AvroType, writer: AvroType, depth: number): readonly Finding[] {
-    const findings: Finding[] = [];
+  #compare(reader: AvroType, writer: AvroType, depth: number): readonly SchemaFinding[] {
+    const findings: SchemaFinding[] = [];
     const add = (path: string, message: string): void => {
       this.spend(5);
-      if (findings.length < FINDINGS_MAX) findings.push({ path, message });
+      if (findings.length < AVRO_COMPATIBILITY_FINDINGS_MAX) findings.push({ path, message });
     };
     const inside = (prefix: string, to: AvroType, from: AvroType): void => {
       for (const { path, message } of this.incompatibilities(to, from, depth))
@@ -153,8 +158,8 @@ export class SchemaResolution {
       );
       const best = verdicts.find((each) => each.length === 0) ?? verdicts[0];
       if (best) return best;
-      add('', mismatch(reader, writer));
-    } else if (!this.target(reader, writer)) add('', mismatch(reader, writer));
+      add('', avroTypeMismatchMessage(reader, writer));
+    } else if (!this.target(reader, writer)) add('', avroTypeMismatchMessage(reader, writer));
     else if (reader.kind === 'array' || reader.kind === 'map')
       inside('[]', reader.items, writer.items);
     else if (reader.kind === 'enum' && typeof reader.json['default'] !== 'string') {
@@ -166,7 +171,7 @@ export class SchemaResolution {
         const path = `.${field.name}`;
         if (second) add(path, "its name and aliases match several of the writer's fields");
         else if (source) inside(path, field.type, source.type);
-        else if (field.default === undefined) add(path, NO_DEFAULT);
+        else if (field.default === undefined) add(path, MISSING_FIELD_DEFAULT_MESSAGE);
       }
     }
     return findings;
@@ -174,7 +179,7 @@ export class SchemaResolution {
 
   missingSymbols(reader: AvroType, writer: AvroType): string {
     this.spend(4 * writer.symbols.length);
-    return listOf(
+    return formatItemList(
       writer.symbols.filter((each) => !reader.indexes.has(each)),
       (each) => `"${each}"`,
     );

@@ -11,21 +11,21 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { AvroType } from './avro-type.ts';
 import { DECIMAL_BYTES_MAX, decimalDigitsInBytes } from './logical-types.ts';
-import type { Decimal } from './logical-types.ts';
+import type { AvroDecimalType } from './logical-types.ts';
 import { AvroTraversal } from './walk.ts';
 
 /**
  * The most values that a payload of this size may hold. The limit is needed because an Avro null
  * takes no bytes, so a 4-byte payload could declare an array of a million nulls.
  */
-export const valuesMax = (bytes: number): number => 1000 + 16 * bytes;
+export const avroPayloadValuesMax = (bytes: number): number => 1000 + 16 * bytes;
 export const TOO_MANY_VALUES = 'the payload has too many values that take no bytes';
 
 /** For strings of at least this many bytes, Node's `isUtf8` is faster than a JavaScript loop. */
 const NATIVE_UTF8_BYTES = 96;
 const CUT = 'the payload ends inside this value';
 
-export class Scanner extends AvroTraversal {
+export class AvroPayloadScanner extends AvroTraversal {
   protected readonly bytes: Uint8Array;
   protected readonly root: AvroType;
   protected at = 0;
@@ -36,7 +36,7 @@ export class Scanner extends AvroTraversal {
     super(steps);
     this.root = root;
     this.bytes = bytes;
-    this.#valuesLeft = valuesMax(bytes.length);
+    this.#valuesLeft = avroPayloadValuesMax(bytes.length);
   }
 
   /** Throws a `PayloadError` unless the bytes are exactly one value. */
@@ -181,7 +181,7 @@ export class Scanner extends AvroTraversal {
     return BigInt.asIntN(length * 8, BigInt(`0x0${this.buffer.toString('hex', start, this.at)}`));
   }
 
-  #checkPrecision(start: number, { precision, name }: Decimal): void {
+  #checkPrecision(start: number, { precision, name }: AvroDecimalType): void {
     if (this.at - start <= DECIMAL_BYTES_MAX) {
       // Estimate the number of digits from the leading bytes, which usually avoids building a
       // bigint.

@@ -2,15 +2,15 @@
 import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
-import { Decoder } from './decoder.ts';
-import { Encoder } from './encoder.ts';
-import type { Definitions, Infer, Primitives } from './infer.ts';
-import { parseTypes, sourceOf } from './parser.ts';
+import { AvroValueDecoder } from './decoder.ts';
+import { AvroValueEncoder } from './encoder.ts';
+import type { AvroNamedTypes, Infer, AvroPrimitiveTypeMap } from './infer.ts';
+import { parseAvroTypes, avroSchemaSourceOf } from './parser.ts';
 import { SchemaResolution } from './resolution.ts';
-import { STEPS_MAX } from './walk.ts';
+import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 /** A client's work budget for one value. It is higher than a broker's, whose thread also serves others. */
-const CLIENT_STEPS_MAX = 40 * STEPS_MAX;
+const CLIENT_STEPS_MAX = 40 * AVRO_WORK_STEPS_MAX;
 
 export interface AvroSchema<In, Out = In, Named = never> extends TypedSchema<In, Out> {
   /** The full name of the type, or its kind if it has no name. */
@@ -42,12 +42,12 @@ type Inferred<S, Named> = unknown extends S
  * decimals are strings, and a `timestamp-millis` is a Date. Throws a `SchemaError` if the schema is invalid.
  */
 export function avro<
-  const S extends object | keyof Primitives,
+  const S extends object | keyof AvroPrimitiveTypeMap,
   const R extends readonly AvroReference[],
 >(
   schema: S,
   options?: { readonly references?: R },
-): Inferred<S, Definitions<S> | NamedBy<R[number]>>;
+): Inferred<S, AvroNamedTypes<S> | NamedBy<R[number]>>;
 /** An Avro schema from JSON text or an object, with the static types that you state. */
 export function avro<In = unknown, Out = In>(
   schema: string | object,
@@ -62,9 +62,9 @@ export function avro(
     text: isText ? schema : exactJsonText(schema),
     references: references.map(referenceOf),
   };
-  const own = sourceOf(definition);
+  const own = avroSchemaSourceOf(definition);
   // Parse a schema string leniently: it may come from a registry that allows bad names or defaults.
-  const { root } = parseTypes(own, isText ? 'none' : 'literal');
+  const { root } = parseAvroTypes(own, isText ? 'none' : 'literal');
   return {
     schemaType: 'AVRO',
     definition,
@@ -72,11 +72,11 @@ export function avro(
     recordName: root.kind === 'record' ? root.name : undefined,
     hasMaps: [own, ...own.imports].some(({ text }) => /"type"\s*:\s*"map"/.test(text)),
     encode: (value) => ({
-      bytes: new Encoder(CLIENT_STEPS_MAX).payload(root, value, 'typed'),
+      bytes: new AvroValueEncoder(CLIENT_STEPS_MAX).payload(root, value, 'typed'),
       message: [],
     }),
     reader: (source) => {
-      const writer = source && parseTypes(source).root;
+      const writer = source && parseAvroTypes(source).root;
       const options = {
         form: 'typed',
         resolution: new SchemaResolution(),
@@ -84,7 +84,7 @@ export function avro(
       } as const;
       return ({ bytes }) => {
         if (!writer) throw new PayloadError({ path: '', message: 'Avro data needs a schema id' });
-        return new Decoder(writer, bytes, options).decode(root);
+        return new AvroValueDecoder(writer, bytes, options).decode(root);
       };
     },
   };

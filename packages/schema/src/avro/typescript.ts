@@ -1,12 +1,12 @@
 /** Writes the static types of an Avro schema as source code. They are the types that `infer.ts` gives. */
 import type { JsonObject } from '../exact-json.ts';
-import type { GeneratedCode, SchemaDefinition } from '../typed-schema.ts';
+import type { GeneratedSchemaCode, SchemaDefinition } from '../typed-schema.ts';
 import type { AvroType } from './avro-type.ts';
-import { parseTypes, sourceOf } from './parser.ts';
+import { parseAvroTypes, avroSchemaSourceOf } from './parser.ts';
 
 /** Generates the types `NAME` and `NAME_Input`. The latter is for producers, and makes defaulted fields optional. */
-export function generateAvro(name: string, definition: SchemaDefinition): GeneratedCode {
-  const { root } = parseTypes(sourceOf(definition));
+export function generateAvro(name: string, definition: SchemaDefinition): GeneratedSchemaCode {
+  const { root } = parseAvroTypes(avroSchemaSourceOf(definition));
   const input = `${name}_Input`;
   const taken = new Set([input]);
   const unique = (wanted: string): string => {

@@ -1,8 +1,8 @@
-import { DEPTH_MAX } from '../limits.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 
 /** The work budget of one call on a broker. A step stands for about 40 ns. */
-export const STEPS_MAX = 5_000_000;
+export const AVRO_WORK_STEPS_MAX = 5_000_000;
 export const JSON_VALUES_MAX = 150_000;
 
 /** The base class for traversing an Avro value. It tracks the field path for errors, and limits the work done. */
@@ -21,7 +21,8 @@ export class AvroTraversal {
   }
 
   protected enter(key: string | number): void {
-    if (this.depth >= DEPTH_MAX) this.fail(`the nesting is deeper than ${DEPTH_MAX} levels`);
+    if (this.depth >= SCHEMA_NESTING_DEPTH_MAX)
+      this.fail(`the nesting is deeper than ${SCHEMA_NESTING_DEPTH_MAX} levels`);
     this.path[this.depth++] = key;
   }
 

@@ -1,24 +1,29 @@
 /** Finds schema changes that Avro allows but that alter data, such as reading a `long` as a `float`. */
 import { PayloadError } from '../schema.ts';
-import type { Finding } from '../schema.ts';
+import type { SchemaFinding } from '../schema.ts';
 import type { AvroType } from './avro-type.ts';
-import { Encoder } from './encoder.ts';
-import { FINDINGS_MAX, TypePairMap, SchemaResolution } from './resolution.ts';
-import { STEPS_MAX } from './walk.ts';
+import { AvroValueEncoder } from './encoder.ts';
+import {
+  AVRO_COMPATIBILITY_FINDINGS_MAX,
+  AvroTypePairMap,
+  SchemaResolution,
+} from './resolution.ts';
+import { AVRO_WORK_STEPS_MAX } from './walk.ts';
 
 /** Lists the compatible changes that alter or lose data. Each finding's path begins with a dot or a bracket. */
-export function warningsOf(readerRoot: AvroType, writerRoot: AvroType): Finding[] {
+export function avroEvolutionWarnings(readerRoot: AvroType, writerRoot: AvroType): SchemaFinding[] {
   const resolution = new SchemaResolution();
-  const encoder = new Encoder(STEPS_MAX / 2);
-  const seen = new TypePairMap<true>();
-  const findings: Finding[] = [];
+  const encoder = new AvroValueEncoder(AVRO_WORK_STEPS_MAX / 2);
+  const seen = new AvroTypePairMap<true>();
+  const findings: SchemaFinding[] = [];
 
   function visit(expected: AvroType, writer: AvroType, path: string, depth: number): void {
     resolution.spend(20, depth);
     if (writer.kind === 'union')
       return writer.branches.forEach((each) => visit(expected, each, path, depth + 1));
     const reader = resolution.target(expected, writer);
-    if (!reader || seen.get(reader, writer) || findings.length >= FINDINGS_MAX) return;
+    if (!reader || seen.get(reader, writer) || findings.length >= AVRO_COMPATIBILITY_FINDINGS_MAX)
+      return;
     if (reader.named) seen.set(reader, writer, true);
     const message = changeOfMeaning(reader, writer, resolution);
     if (message !== undefined) findings.push({ path, message });
@@ -31,7 +36,8 @@ export function warningsOf(readerRoot: AvroType, writerRoot: AvroType): Finding[
       for (const { name, type } of fields) visit(type, source.type, `${path}.${name}`, depth + 1);
     const dropped = targets.filter(([, fields]) => fields.length === 0).map(([source]) => source);
     for (const field of added) {
-      if (field.default === undefined || findings.length >= FINDINGS_MAX) continue;
+      if (field.default === undefined || findings.length >= AVRO_COMPATIBILITY_FINDINGS_MAX)
+        continue;
       const warn = (text: string) =>
         findings.push({ path: `${path}.${field.name}`, message: text });
       const old = dropped.find(

@@ -5,15 +5,15 @@
  */
 import type { Json } from '../exact-json.ts';
 import type { SchemaNode } from './node.ts';
-import { INVALID } from './parts/part.ts';
-import type { Part } from './parts/part.ts';
-import { checkValue, isRecord } from './payload.ts';
+import { REJECTED_BY_SUBSCHEMA } from './parts/part.ts';
+import type { LibrarySubschema } from './parts/part.ts';
+import { checkJsonValue, isPlainJsonObject } from './payload.ts';
 import { stripForbiddenProperties } from './project.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
-/** Picks the JSON to write for `value`. Returns `INVALID` if it cannot include a default such as `Date.now()`. */
+/** Picks the JSON to write for `value`. Returns `REJECTED_BY_SUBSCHEMA` if it cannot include a default such as `Date.now()`. */
 export function jsonToWrite(
-  whole: Part,
+  whole: LibrarySubschema,
   root: SchemaNode,
   value: unknown,
   output: unknown,
@@ -29,11 +29,11 @@ export function jsonToWrite(
   ];
   for (const form of forms) {
     const stored = form();
-    if (!checkValue(root, stored) && isDeepEqual(whole.run(stored), output)) return stored;
+    if (!checkJsonValue(root, stored) && isDeepEqual(whole.run(stored), output)) return stored;
   }
-  return checkValue(root, value) || isDeepEqual(value, pruned(mergeParsedFields(value, output)))
+  return checkJsonValue(root, value) || isDeepEqual(value, pruned(mergeParsedFields(value, output)))
     ? value
-    : INVALID;
+    : REJECTED_BY_SUBSCHEMA;
 }
 
 /** Deep-merges the fields that parsing added (`output`) into `input`. With `cleaned`, parsed strings win too. */
@@ -42,7 +42,7 @@ export function mergeParsedFields(input: unknown, output: unknown, cleaned = fal
   if (input === undefined || input === output) return output;
   if (Array.isArray(input) && Array.isArray(output))
     return input.map((item, index) => mergeParsedFields(item, output[index], cleaned));
-  if (!isRecord(input) || !isRecord(output)) return input;
+  if (!isPlainJsonObject(input) || !isPlainJsonObject(output)) return input;
   return Object.fromEntries(
     Object.keys({ ...input, ...output }).map((name) => [
       name,

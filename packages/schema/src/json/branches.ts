@@ -6,14 +6,21 @@
 import { isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
-import type { Finding, SchemaSource } from '../schema.ts';
-import { WorkBudget } from './budget.ts';
-import { compile } from './compile.ts';
-import { own, pathText, propertySchemas } from './node.ts';
+import type { SchemaFinding, SchemaSource } from '../schema.ts';
+import { SchemaWorkBudget } from './budget.ts';
+import { compileJsonSchema } from './compile.ts';
+import { ownJsonProperty, jsonPathText, propertySchemas } from './node.ts';
 import type { SchemaNode } from './node.ts';
-import { compilePattern } from './pattern.ts';
-import { findingOf, inside, mayMatch, tooComplex, validate, violation } from './validate.ts';
-import type { Violation } from './validate.ts';
+import { compileJsonSchemaPattern } from './pattern.ts';
+import {
+  findingOf,
+  nestViolationUnder,
+  mayMatchUnionBranch,
+  budgetErrorToFinding,
+  validateAgainstSchemaNode,
+  jsonSchemaViolation,
+} from './validate.ts';
+import type { JsonSchemaViolation } from './validate.ts';
 
 /** Checks a value against its copy without unknown properties (`kept`). May throw a `PayloadError`. */
 type Guard = (value: Json, kept: Json) => void;
@@ -24,25 +31,25 @@ export function unionBranchGuard(writer: SchemaSource, readerText: string): Guar
   if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;
   let root: SchemaNode;
   try {
-    root = compile(writer, { compilePattern }).root;
+    root = compileJsonSchema(writer, { compilePattern: compileJsonSchemaPattern }).root;
   } catch (error) {
     // If we cannot compile the writer's schema, skip the check, so that its records stay readable.
     if (error instanceof SchemaError) return undefined;
     throw error;
   }
   return (value, kept) => {
-    let found: Violation | undefined;
+    let found: JsonSchemaViolation | undefined;
     try {
-      found = mistaken(root, value, kept, new WorkBudget());
+      found = mistaken(root, value, kept, new SchemaWorkBudget());
     } catch (error) {
-      throw new PayloadError(tooComplex(error));
+      throw new PayloadError(budgetErrorToFinding(error));
     }
     if (found) throw new PayloadError(findingOf(found));
   };
 }
 
 /** Returns a check for records without a schema id. It warns the first time that an unknown property is stripped. */
-export function droppedFieldsWarner(warn: (finding: Finding) => void): Guard {
+export function droppedFieldsWarner(warn: (finding: SchemaFinding) => void): Guard {
   let hasWarned = false;
   return (value, kept) => {
     const path = hasWarned ? undefined : lostName(value, kept);
@@ -60,24 +67,25 @@ function mistaken(
   node: SchemaNode,
   value: Json,
   kept: Json,
-  budget: WorkBudget,
-): Violation | undefined {
+  budget: SchemaWorkBudget,
+): JsonSchemaViolation | undefined {
   budget.spend(1);
   if (lostName(value, kept) === undefined) return undefined;
   const applied = [...node.allOf];
   for (const { branches } of node.unions) {
-    const possible = branches.filter((branch) => mayMatch(branch, kept, budget));
+    const possible = branches.filter((branch) => mayMatchUnionBranch(branch, kept, budget));
     for (const branch of possible) {
-      if (possible.length === 1 || !validate(branch, value, budget)) applied.push(branch);
-      else if (!validate(branch, kept, budget)) {
-        return violation(
+      if (possible.length === 1 || !validateAgainstSchemaNode(branch, value, budget))
+        applied.push(branch);
+      else if (!validateAgainstSchemaNode(branch, kept, budget)) {
+        return jsonSchemaViolation(
           "belongs to a branch of the writer's union that this reader would take for another; add that branch to the reader's definition",
         );
       }
     }
   }
   budget.enter(1);
-  let found: Violation | undefined;
+  let found: JsonSchemaViolation | undefined;
   for (const each of applied) found ??= mistaken(each, value, kept, budget);
   for (const [step, item, keptItem] of pairsOf(value, kept)) {
     const isItem = typeof step === 'number';
@@ -87,7 +95,7 @@ function mistaken(
       if (found || each === undefined || keptItem === undefined) continue;
       found = mistaken(each, item, keptItem, budget);
       // Map keys are user data, so error paths show `*` in their place.
-      if (found) inside(isItem || node.properties.has(step) ? step : '*', found);
+      if (found) nestViolationUnder(isItem || node.properties.has(step) ? step : '*', found);
     }
   }
   budget.leave(1);
@@ -97,7 +105,7 @@ function mistaken(
 /** Returns the name of a property, at any depth, that `value` has and its stripped copy `kept` lacks. */
 function lostName(value: Json, kept: Json): string | undefined {
   for (const [step, item, keptItem] of value === kept ? [] : pairsOf(value, kept)) {
-    const name = keptItem === undefined ? pathText([step]) : lostName(item, keptItem);
+    const name = keptItem === undefined ? jsonPathText([step]) : lostName(item, keptItem);
     if (name !== undefined) return name;
   }
   return undefined;
@@ -107,5 +115,5 @@ function pairsOf(value: Json, kept: Json): [string | number, Json, Json | undefi
   if (Array.isArray(value) && Array.isArray(kept))
     return value.map((item, index) => [index, item, kept[index]]);
   if (!isJsonObject(value) || !isJsonObject(kept)) return [];
-  return Object.entries(value).map(([name, item]) => [name, item, own(kept, name)]);
+  return Object.entries(value).map(([name, item]) => [name, item, ownJsonProperty(kept, name)]);
 }

@@ -3,12 +3,12 @@ const STEPS_MAX = 4_000_000;
 /** The maximum depth of recursion into subschemas. It prevents a stack overflow. */
 const NESTING_MAX = 1000;
 
-export class BudgetError extends Error {
+export class SchemaWorkBudgetError extends Error {
   override readonly name = 'BudgetError';
 }
 
-/** Counts the work of a schema operation, such as a validation, and throws a `BudgetError` at the limit. */
-export class WorkBudget {
+/** Counts the work of a schema operation, such as a validation, and throws a `SchemaWorkBudgetError` at the limit. */
+export class SchemaWorkBudget {
   spent = 0;
   #nesting = 0;
   readonly #stepsMax: number;
@@ -20,12 +20,13 @@ export class WorkBudget {
   spend(steps: number): void {
     this.spent += steps;
     if (this.spent > this.#stepsMax)
-      throw new BudgetError(`it takes more than ${this.#stepsMax} steps`);
+      throw new SchemaWorkBudgetError(`it takes more than ${this.#stepsMax} steps`);
   }
 
   enter(levels: number): void {
     this.#nesting += levels;
-    if (this.#nesting > NESTING_MAX) throw new BudgetError('the subschemas are nested too deeply');
+    if (this.#nesting > NESTING_MAX)
+      throw new SchemaWorkBudgetError('the subschemas are nested too deeply');
   }
 
   leave(levels: number): void {

@@ -13,29 +13,34 @@
  */
 import { exactJsonText } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
-import type { Finding } from '../schema.ts';
-import { WorkBudget, BudgetError } from './budget.ts';
-import { notesOf } from './derived/notes.ts';
-import { Equivalence } from './equivalence.ts';
+import type { SchemaFinding } from '../schema.ts';
+import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
+import { jsonSchemaNotesOf } from './derived/notes.ts';
+import { JsonSchemaEquivalence } from './equivalence.ts';
 import {
-  ALL_TYPES,
-  ANY,
+  ALL_JSON_TYPE_BITS,
+  ANY_JSON_SCHEMA,
   NEVER,
   SchemaNode,
-  TYPES,
+  JSON_TYPE_BITS,
   clippedText,
   compareNumbers,
-  conjunctsOf,
+  expandAllOfAndRefs,
   isMultiple,
-  keyOf,
+  jsonEqualityKey,
   numberText,
   propertySchemas,
-  typeOf,
-  typesText,
+  jsonTypeBitOf,
+  jsonTypeBitsText,
 } from './node.ts';
-import type { Bound, Union } from './node.ts';
-import { findingOf, mayMatch, validate, violation } from './validate.ts';
-import type { Violation } from './validate.ts';
+import type { JsonSchemaBound, JsonSchemaUnion } from './node.ts';
+import {
+  findingOf,
+  mayMatchUnionBranch,
+  validateAgainstSchemaNode,
+  jsonSchemaViolation,
+} from './validate.ts';
+import type { JsonSchemaViolation } from './validate.ts';
 
 const FINDINGS_MAX = 20;
 const DISJOINT_DEPTH_MAX = 3;
@@ -52,19 +57,19 @@ interface Reading {
   readonly adapt?: (
     reader: SchemaNode,
     written: readonly SchemaNode[],
-    budget: WorkBudget,
+    budget: SchemaWorkBudget,
   ) => SchemaNode;
 }
 
-export function incompatibilities(
+export function jsonSchemaIncompatibilities(
   reader: SchemaNode,
   writer: SchemaNode,
   reading: Reading = {},
-): Finding[] {
+): SchemaFinding[] {
   try {
     return new CompatibilityCheck(reading).run(reader, writer).map(findingOf);
   } catch (error) {
-    if (!(error instanceof BudgetError)) throw error;
+    if (!(error instanceof SchemaWorkBudgetError)) throw error;
     const message = `the schemas are too complex to compare: ${error.message}; simplify their unions, or set the subject's compatibility to NONE`;
     return [{ path: '', message }];
   }
@@ -76,16 +81,22 @@ interface Writer {
   readonly types: number;
   readonly excluded: readonly SchemaNode[];
   /** The writer schema's `anyOf` and `oneOf` unions that have not yet been checked branch by branch. */
-  readonly unions: readonly Union[];
+  readonly unions: readonly JsonSchemaUnion[];
   /** While we check one branch of a union in the writer's schema, this holds the branches listed before it. */
   readonly earlier: readonly SchemaNode[];
   /** Whether the writer's objects, including nested ones, are treated as allowing additional properties. */
   readonly isOpened?: boolean;
 }
 
-const EVERYTHING: Writer = { parts: [], types: ALL_TYPES, excluded: [], unions: [], earlier: [] };
-const stricter = (what: string): Violation =>
-  violation(
+const EVERYTHING: Writer = {
+  parts: [],
+  types: ALL_JSON_TYPE_BITS,
+  excluded: [],
+  unions: [],
+  earlier: [],
+};
+const stricter = (what: string): JsonSchemaViolation =>
+  jsonSchemaViolation(
     `the reader demands ${what}, which the writer does not guarantee; keep the writer's rule, or use a new property`,
   );
 
@@ -101,15 +112,15 @@ const openedWriter = (writer: Writer): Writer => ({
   isOpened: true,
 });
 
-const isStrict = ({ raw }: SchemaNode): boolean => notesOf(raw, 'strict').length > 0;
+const isStrict = ({ raw }: SchemaNode): boolean => jsonSchemaNotesOf(raw, 'strict').length > 0;
 
 class CompatibilityCheck {
   readonly #reading: Reading;
-  readonly #budget: WorkBudget;
-  readonly #equivalence: Equivalence;
+  readonly #budget: SchemaWorkBudget;
+  readonly #equivalence: JsonSchemaEquivalence;
   /** A second checker, which assumes that the reader keeps unknown properties instead of stripping them. */
   readonly #lossless: CompatibilityCheck;
-  readonly #results = new Map<string, readonly Violation[]>();
+  readonly #results = new Map<string, readonly JsonSchemaViolation[]>();
   /**
    * The reader/writer schema pairs that count as compatible so far. A pair is added before it is
    * checked, so that recursion ends. If it fails, the pairs added after it are forgotten, because
@@ -117,7 +128,11 @@ class CompatibilityCheck {
    */
   readonly #assumed: string[] = [];
 
-  constructor(reading: Reading, budget = new WorkBudget(), equivalence = new Equivalence(budget)) {
+  constructor(
+    reading: Reading,
+    budget = new SchemaWorkBudget(),
+    equivalence = new JsonSchemaEquivalence(budget),
+  ) {
     this.#reading = reading;
     this.#budget = budget;
     this.#equivalence = equivalence;
@@ -126,15 +141,15 @@ class CompatibilityCheck {
       : this;
   }
 
-  run(reader: SchemaNode, writer: SchemaNode): readonly Violation[] {
+  run(reader: SchemaNode, writer: SchemaNode): readonly JsonSchemaViolation[] {
     return this.#equivalence.holds(writer, reader)
       ? []
       : this.#prove(this.#and(EVERYTHING, [writer]), reader);
   }
 
-  #and(writer: Writer, nodes: readonly SchemaNode[], types = ALL_TYPES): Writer {
+  #and(writer: Writer, nodes: readonly SchemaNode[], types = ALL_JSON_TYPE_BITS): Writer {
     this.#budget.spend(20 + writer.excluded.length);
-    const parts = conjunctsOf([...writer.parts, ...nodes], this.#budget);
+    const parts = expandAllOfAndRefs([...writer.parts, ...nodes], this.#budget);
     const result = {
       parts,
       types: writer.types & types,
@@ -150,10 +165,14 @@ class CompatibilityCheck {
     return result;
   }
 
-  #descend(step: string | number, written: readonly SchemaNode[], read: SchemaNode): Violation[] {
+  #descend(
+    step: string | number,
+    written: readonly SchemaNode[],
+    read: SchemaNode,
+  ): JsonSchemaViolation[] {
     const reader = this.#equivalence.target(read);
     const nodes = written
-      .filter((node) => node !== ANY)
+      .filter((node) => node !== ANY_JSON_SCHEMA)
       .map((node) => this.#equivalence.target(node));
     this.#budget.spend(20 + 3 * nodes.length);
     const key = this.#equivalence.key([reader, ...nodes]);
@@ -176,9 +195,9 @@ class CompatibilityCheck {
     return this.#prove(writer, reader).length === 0;
   }
 
-  #prove(writer: Writer, reader: SchemaNode): Violation[] {
+  #prove(writer: Writer, reader: SchemaNode): JsonSchemaViolation[] {
     this.#budget.spend(40 + 20 * writer.parts.length);
-    if (reader === ANY || writer.types === 0) return [];
+    if (reader === ANY_JSON_SCHEMA || writer.types === 0) return [];
     const intricate =
       reader.inPlace.length > reader.allOf.length ||
       reader.unevaluatedItems ||
@@ -194,16 +213,20 @@ class CompatibilityCheck {
     return found;
   }
 
-  #collect(violations: Iterable<Violation>): Violation[] {
-    const found = new Map<string, Violation>();
+  #collect(violations: Iterable<JsonSchemaViolation>): JsonSchemaViolation[] {
+    const found = new Map<string, JsonSchemaViolation>();
     for (const each of violations) {
-      const key = keyOf([each.message, ...each.path], this.#budget);
+      const key = jsonEqualityKey([each.message, ...each.path], this.#budget);
       if (found.set(key, each).size === FINDINGS_MAX) break;
     }
     return [...found.values()];
   }
 
-  *#cases(writer: Writer, { keyword, branches }: Union, reader: SchemaNode): Iterable<Violation> {
+  *#cases(
+    writer: Writer,
+    { keyword, branches }: JsonSchemaUnion,
+    reader: SchemaNode,
+  ): Iterable<JsonSchemaViolation> {
     for (const [index, branch] of branches.entries()) {
       const excluded =
         keyword === 'oneOf'
@@ -231,7 +254,7 @@ class CompatibilityCheck {
     return nodes.flatMap((each) => {
       const node = this.#equivalence.target(each);
       if (node.unions[0]) return this.#containers(node.unions[0].branches);
-      return node.types >= TYPES.array && !node.values ? [node] : [];
+      return node.types >= JSON_TYPE_BITS.array && !node.values ? [node] : [];
     });
   }
 
@@ -266,14 +289,14 @@ class CompatibilityCheck {
   #values({ parts, types }: Writer): Json[] | undefined {
     const listed =
       parts.find(({ values }) => values)?.values?.values() ??
-      (types < TYPES.integer ? [null, true, false] : undefined);
+      (types < JSON_TYPE_BITS.integer ? [null, true, false] : undefined);
     return (
       listed &&
       [...listed].filter((value) => {
         this.#budget.spend(2);
         return (
-          typeOf(value, this.#budget) & types &&
-          parts.every((part) => !validate(part, value, this.#budget))
+          jsonTypeBitOf(value, this.#budget) & types &&
+          parts.every((part) => !validateAgainstSchemaNode(part, value, this.#budget))
         );
       })
     );
@@ -284,7 +307,7 @@ class CompatibilityCheck {
    * "email" that has no `pattern`, so then the writer's schema must declare the same format.
    */
   #accepts(reader: SchemaNode, value: Json, written: readonly SchemaNode[]): boolean {
-    if (validate(reader, value, this.#budget)) return false;
+    if (validateAgainstSchemaNode(reader, value, this.#budget)) return false;
     if (!this.#reading.isTyped || typeof value !== 'string') return true;
     const { format, pattern, allOf, unions } = reader;
     if (format && !pattern && !written.some((part) => part.format === format)) return false;
@@ -292,7 +315,7 @@ class CompatibilityCheck {
     return allOf.every(accepts) && unions.every(({ branches }) => branches.some(accepts));
   }
 
-  *#keywords(writer: Writer, given: SchemaNode): Iterable<Violation> {
+  *#keywords(writer: Writer, given: SchemaNode): Iterable<JsonSchemaViolation> {
     const { parts, types } = writer;
     const adapted = this.#reading.adapt?.(given, parts, this.#budget) ?? given;
     const reader = this.#reading.drops ? opened(adapted) : adapted;
@@ -301,14 +324,14 @@ class CompatibilityCheck {
       if (this.#accepts(given, value, parts)) continue;
       const text = exactJsonText(value);
       this.#budget.spend(text.length);
-      yield violation(
+      yield jsonSchemaViolation(
         `the writer allows ${clippedText(text)}, but the reader does not; keep this value`,
       );
     }
     if (values) return;
     if (types & ~reader.types) {
-      yield violation(
-        `the writer allows ${typesText(types & ~reader.types)}, but the reader ${reader.types === 0 ? 'nothing' : `only ${typesText(reader.types)}`}; keep the writer's type, or use a new property`,
+      yield jsonSchemaViolation(
+        `the writer allows ${jsonTypeBitsText(types & ~reader.types)}, but the reader ${reader.types === 0 ? 'nothing' : `only ${jsonTypeBitsText(reader.types)}`}; keep the writer's type, or use a new property`,
       );
       return;
     }
@@ -318,23 +341,23 @@ class CompatibilityCheck {
         yield stricter(`${bound.keyword} ${numberText(bound.limit)}`);
     }
     const { multipleOf, pattern, format } = reader;
-    if (types & TYPES.number && multipleOf) {
+    if (types & JSON_TYPE_BITS.number && multipleOf) {
       const divisors = [
         ...parts.map((part) => part.multipleOf),
-        (types & TYPES.number) === TYPES.integer && 1,
+        (types & JSON_TYPE_BITS.number) === JSON_TYPE_BITS.integer && 1,
       ];
       if (!divisors.some((each) => each && isMultiple(each, multipleOf, this.#budget)))
         yield stricter(`multipleOf ${numberText(multipleOf)}`);
     }
-    if (types & TYPES.string) {
+    if (types & JSON_TYPE_BITS.string) {
       // Brokers ignore `format`, but many consumers check it, so adding one is a breaking change.
       if (format && !parts.some((part) => part.format === format))
         yield stricter(`the format ${clippedText(format)}`);
       else if (pattern && !parts.some((part) => part.pattern?.source === pattern.source))
         yield stricter(`the pattern ${clippedText(pattern.source)}`);
     }
-    if (types & TYPES.array) yield* this.#array(writer, reader);
-    if (types & TYPES.object) yield* this.#object(writer, reader);
+    if (types & JSON_TYPE_BITS.array) yield* this.#array(writer, reader);
+    if (types & JSON_TYPE_BITS.object) yield* this.#object(writer, reader);
     for (const each of reader.allOf) yield* this.#prove(writer, each);
     for (const union of reader.unions) yield* this.#union(writer, union);
     if (reader.not && !this.#disjoint(writer, reader.not) && !this.#excludes(writer, reader.not))
@@ -345,27 +368,28 @@ class CompatibilityCheck {
         ({ condition }) => condition && this.#equivalence.holds(condition[0], test),
       )?.condition;
       if (!this.#disjoint(writer, test))
-        yield* this.#prove(this.#and(writer, [test, same?.[1] ?? ANY]), then);
+        yield* this.#prove(this.#and(writer, [test, same?.[1] ?? ANY_JSON_SCHEMA]), then);
       if (!this.#holds(writer, test))
-        yield* this.#prove(this.#and(writer, [same?.[2] ?? ANY]), otherwise);
+        yield* this.#prove(this.#and(writer, [same?.[2] ?? ANY_JSON_SCHEMA]), otherwise);
     }
   }
 
   /** Whether the writer's schema guarantees a limit of the reader's, such as `minimum` or `maxLength`. */
-  #implies(writer: Writer, bound: Bound): boolean {
+  #implies(writer: Writer, bound: JsonSchemaBound): boolean {
     this.#budget.spend(10 * writer.parts.length);
     const { side, types } = bound;
     const known = writer.parts.flatMap(({ bounds }) =>
       bounds.filter((each) => each.types === types && each.side === side),
     );
     const add = (limit: number): number => known.push({ ...bound, limit, exclusive: false });
-    if (types !== TYPES.number && side > 0) add(0);
+    if (types !== JSON_TYPE_BITS.number && side > 0) add(0);
     for (const part of writer.parts) {
-      if (types === TYPES.array && side < 0 && part.items === NEVER) add(part.prefixItems.length);
-      if (types === TYPES.object && side > 0) add(part.required.length);
+      if (types === JSON_TYPE_BITS.array && side < 0 && part.items === NEVER)
+        add(part.prefixItems.length);
+      if (types === JSON_TYPE_BITS.object && side > 0) add(part.required.length);
     }
     return known.some(({ limit, exclusive }) => {
-      if ((writer.types & types) === TYPES.integer && typeof limit === 'number') {
+      if ((writer.types & types) === JSON_TYPE_BITS.integer && typeof limit === 'number') {
         limit = side * (exclusive ? Math.floor(side * limit) + 1 : Math.ceil(side * limit));
         exclusive = false;
       }
@@ -374,12 +398,12 @@ class CompatibilityCheck {
     });
   }
 
-  *#array(writer: Writer, reader: SchemaNode): Iterable<Violation> {
+  *#array(writer: Writer, reader: SchemaNode): Iterable<JsonSchemaViolation> {
     const { parts } = writer;
     const atMost = (limit: number): boolean =>
       this.#implies(writer, {
         keyword: 'maxItems',
-        types: TYPES.array,
+        types: JSON_TYPE_BITS.array,
         limit,
         side: -1,
         exclusive: false,
@@ -393,13 +417,13 @@ class CompatibilityCheck {
         (part) =>
           part.prefixItems[index] ??
           part.items ??
-          (part.inPlace.length > 0 || part.contains ? ANY : part.unevaluatedItems) ??
-          ANY,
+          (part.inPlace.length > 0 || part.contains ? ANY_JSON_SCHEMA : part.unevaluatedItems) ??
+          ANY_JSON_SCHEMA,
       );
       yield* this.#descend(
         index < length ? index : '[]',
         written,
-        reader.prefixItems[index] ?? reader.items ?? reader.unevaluatedItems ?? ANY,
+        reader.prefixItems[index] ?? reader.items ?? reader.unevaluatedItems ?? ANY_JSON_SCHEMA,
       );
     }
     if (reader.uniqueItems && !parts.some((part) => part.uniqueItems) && !atMost(1))
@@ -419,7 +443,7 @@ class CompatibilityCheck {
   #property({ parts }: Writer, name: string): SchemaNode[] {
     this.#budget.spend(5 + 5 * parts.length);
     return parts.flatMap((part) =>
-      part.propertyNames && validate(part.propertyNames, name, this.#budget)
+      part.propertyNames && validateAgainstSchemaNode(part.propertyNames, name, this.#budget)
         ? [NEVER]
         : propertySchemas(part, name, this.#budget),
     );
@@ -436,7 +460,7 @@ class CompatibilityCheck {
     return names;
   }
 
-  *#object(writer: Writer, reader: SchemaNode): Iterable<Violation> {
+  *#object(writer: Writer, reader: SchemaNode): Iterable<JsonSchemaViolation> {
     const { parts } = writer;
     const required = this.#names(parts, (part) => part.required);
     for (const name of reader.required) {
@@ -478,7 +502,7 @@ class CompatibilityCheck {
     if (reader.additionalProperties)
       yield* this.#otherProperties(writer, reader, reader.additionalProperties);
     else if (reader.unevaluatedProperties) {
-      yield violation(
+      yield jsonSchemaViolation(
         'changes beside this "unevaluatedProperties" cannot be judged; use "additionalProperties" in each branch',
       );
     }
@@ -486,7 +510,7 @@ class CompatibilityCheck {
       const names = this.#and(
         EVERYTHING,
         parts.flatMap((part) => part.propertyNames ?? []),
-        TYPES.string,
+        JSON_TYPE_BITS.string,
       );
       if (!this.#holds(names, reader.propertyNames)) yield stricter('certain "propertyNames"');
     }
@@ -495,7 +519,7 @@ class CompatibilityCheck {
       const all = parts.flatMap((part) => part.dependencies);
       this.#budget.spend(3 * all.length);
       const given = all.filter(([each]) => each === name).map(([, node]) => node);
-      yield* this.#prove(this.#and(writer, given, TYPES.object), schema);
+      yield* this.#prove(this.#and(writer, given, JSON_TYPE_BITS.object), schema);
     }
   }
 
@@ -505,39 +529,40 @@ class CompatibilityCheck {
     reader: SchemaNode,
     schema: SchemaNode,
     source?: string,
-  ): Violation[] {
+  ): JsonSchemaViolation[] {
     const covered = this.#names(source === undefined ? [reader] : [], (node) =>
       node.patternProperties.map(([each]) => each.source),
     );
-    let found: Violation[] = [];
-    for (const { patternProperties, additionalProperties } of [ANY, ...writer.parts]) {
+    let found: JsonSchemaViolation[] = [];
+    for (const { patternProperties, additionalProperties } of [ANY_JSON_SCHEMA, ...writer.parts]) {
       this.#budget.spend(patternProperties.length);
       const same = patternProperties.find(([each]) => each.source === source);
       const others = patternProperties
         .filter(([each]) => !covered.has(each.source))
         .map(([, node]) => node);
-      found = (same ? [same[1]] : [...others, additionalProperties ?? ANY]).flatMap((node) =>
-        this.#descend('*', [node], schema),
+      found = (same ? [same[1]] : [...others, additionalProperties ?? ANY_JSON_SCHEMA]).flatMap(
+        (node) => this.#descend('*', [node], schema),
       );
       if (found.length === 0) return found;
     }
     return schema === NEVER
       ? [
-          violation(
+          jsonSchemaViolation(
             "the writer's object allows further properties, but the reader's is closed; leave it open, or close it while the compatibility is NONE",
           ),
         ]
       : found;
   }
 
-  *#union(whole: Writer, { keyword, branches }: Union): Iterable<Violation> {
+  *#union(whole: Writer, { keyword, branches }: JsonSchemaUnion): Iterable<JsonSchemaViolation> {
     for (let types = 1; types <= whole.types; types *= 2) {
       if ((whole.types & types) === 0) continue;
       const writer = { ...whole, types };
-      const tags = types === TYPES.object ? this.#tags(writer) : undefined;
+      const tags = types === JSON_TYPE_BITS.object ? this.#tags(writer) : undefined;
       let possible = branches.filter(
         (branch) =>
-          (!tags || mayMatch(branch, tags, this.#budget)) && !this.#disjoint(writer, branch),
+          (!tags || mayMatchUnionBranch(branch, tags, this.#budget)) &&
+          !this.#disjoint(writer, branch),
       );
       if (possible.length > 1 && !this.#reading.drops)
         possible = possible.filter((branch) => !this.#excludes(writer, branch));
@@ -548,15 +573,15 @@ class CompatibilityCheck {
       if (tags && keyword === 'anyOf' && this.#reading.takesFirstBranch)
         yield* this.#reportShadowedBranches(
           writer,
-          branches.filter((each) => mayMatch(each, tags, this.#budget)),
+          branches.filter((each) => mayMatchUnionBranch(each, tags, this.#budget)),
         );
       if (possible.length === 1 && possible[0]) yield* this.#prove(writer, possible[0]);
       else if (!possible.some((branch) => this.#holds(writer, branch))) {
-        yield violation(
-          `no branch of the reader's "${keyword}" accepts every ${typesText(types)} of the writer; keep the writer's branches, and add new ones`,
+        yield jsonSchemaViolation(
+          `no branch of the reader's "${keyword}" accepts every ${jsonTypeBitsText(types)} of the writer; keep the writer's branches, and add new ones`,
         );
       } else if (keyword === 'oneOf') {
-        yield violation(
+        yield jsonSchemaViolation(
           'a value of the writer may match several branches of the reader\'s "oneOf"; use "anyOf", or give each branch a required "const" property',
         );
       }
@@ -573,7 +598,10 @@ class CompatibilityCheck {
   }
 
   /** Reports objects that would lose properties because the reader parses them with too early a union branch. */
-  *#reportShadowedBranches(writer: Writer, branches: readonly SchemaNode[]): Iterable<Violation> {
+  *#reportShadowedBranches(
+    writer: Writer,
+    branches: readonly SchemaNode[],
+  ): Iterable<JsonSchemaViolation> {
     const possible = this.#containers(branches).filter(
       (each) => !this.#disjoint(writer, each, 0, true),
     );
@@ -590,7 +618,7 @@ class CompatibilityCheck {
         this.#holds(this.#and(writer, [opened(branch)]), isStrict(each) ? each : opened(each)),
       );
     if (own && possible.slice(0, possible.indexOf(own)).some(takesMore)) {
-      yield violation(
+      yield jsonSchemaViolation(
         "an earlier branch of the reader's union would take the objects of a later one; keep the order, and add new branches at the end, or give each branch a required literal",
       );
     }
@@ -635,10 +663,11 @@ class CompatibilityCheck {
     const types = writer.types & reader.types;
     if (types === 0) return true;
     const values = this.#values(writer);
-    if (values) return values.every((value) => validate(reader, value, this.#budget));
+    if (values)
+      return values.every((value) => validateAgainstSchemaNode(reader, value, this.#budget));
     const common = { ...writer, types };
     if (reader.allOf.some((each) => this.#disjoint(common, each, depth, drops))) return true;
-    const outside = (bound: Bound): boolean =>
+    const outside = (bound: JsonSchemaBound): boolean =>
       (types & ~bound.types) === 0 &&
       this.#implies(common, { ...bound, side: -bound.side, exclusive: !bound.exclusive });
     if (reader.bounds.some(outside)) return true;
@@ -649,7 +678,7 @@ class CompatibilityCheck {
       )
     )
       return true;
-    if (types !== TYPES.object) return false;
+    if (types !== JSON_TYPE_BITS.object) return false;
     const required = this.#names([reader, ...writer.parts], (node) => node.required);
     return [...required].some((name) => {
       const property = this.#and(EVERYTHING, this.#property(writer, name));

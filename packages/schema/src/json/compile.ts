@@ -6,50 +6,61 @@ import {
   isJsonObject,
   parseExactJson,
   positionInJson,
-  setOwn,
+  setOwnProperty,
 } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import { DEPTH_MAX, IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
-import { SchemaError } from '../schema.ts';
-import type { ParseOptions, SchemaSource } from '../schema.ts';
-import type { SchemaDefinition } from '../typed-schema.ts';
-import { WorkBudget, BudgetError } from './budget.ts';
 import {
-  ANY,
+  SCHEMA_NESTING_DEPTH_MAX,
+  IMPORTS_MAX,
+  SCHEMA_BYTES_MAX,
+  SCHEMA_WITH_IMPORTS_BYTES_MAX,
+} from '../limits.ts';
+import { SchemaError } from '../schema.ts';
+import type { SchemaParseOptions, SchemaSource } from '../schema.ts';
+import type { SchemaDefinition } from '../typed-schema.ts';
+import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
+import {
+  ANY_JSON_SCHEMA,
   NEVER,
   SchemaNode,
-  TYPES,
+  JSON_TYPE_BITS,
   clippedText,
   compareNumbers,
-  conjunctsOf,
+  expandAllOfAndRefs,
   isNumeric,
-  keyOf,
+  jsonEqualityKey,
   numberText,
-  own,
-  pathText,
-  typeOf,
+  ownJsonProperty,
+  jsonPathText,
+  jsonTypeBitOf,
 } from './node.ts';
-import type { Matcher, Pattern } from './node.ts';
-import { VALUES_MAX } from './payload.ts';
+import type { Matcher, JsonSchemaPattern } from './node.ts';
+import { JSON_DOCUMENT_VALUES_MAX } from './payload.ts';
 
-interface Options extends ParseOptions {
-  readonly compilePattern: (source: string, budget: WorkBudget) => Matcher;
+interface Options extends SchemaParseOptions {
+  readonly compilePattern: (source: string, budget: SchemaWorkBudget) => Matcher;
 }
 
 /** Compiles a JSON Schema and its references into nodes. Throws a `SchemaError` if it is invalid or too large. */
-export function compile(source: SchemaSource, options: Options): { root: SchemaNode; json: Json } {
+export function compileJsonSchema(
+  source: SchemaSource,
+  options: Options,
+): { root: SchemaNode; json: Json } {
   const sizes = [source, ...source.imports].map(({ text }) => Buffer.byteLength(text));
   if (source.imports.length > IMPORTS_MAX)
     throw new SchemaError(`a schema may refer to at most ${IMPORTS_MAX} others`);
-  if (Math.max(...sizes) > SCHEMA_BYTES_MAX || sizes.reduce((a, b) => a + b) > SOURCE_BYTES_MAX) {
+  if (
+    Math.max(...sizes) > SCHEMA_BYTES_MAX ||
+    sizes.reduce((a, b) => a + b) > SCHEMA_WITH_IMPORTS_BYTES_MAX
+  ) {
     throw new SchemaError(
-      `a schema may have ${SCHEMA_BYTES_MAX} bytes, and ${SOURCE_BYTES_MAX} with its references`,
+      `a schema may have ${SCHEMA_BYTES_MAX} bytes, and ${SCHEMA_WITH_IMPORTS_BYTES_MAX} with its references`,
     );
   }
   try {
     return new Compiler(options).compile(source);
   } catch (error) {
-    if (!(error instanceof BudgetError)) throw error;
+    if (!(error instanceof SchemaWorkBudgetError)) throw error;
     throw new SchemaError(
       `the schema is too complex: ${error.message}; use fewer subschemas, or smaller counts in patterns`,
     );
@@ -57,7 +68,7 @@ export function compile(source: SchemaSource, options: Options): { root: SchemaN
 }
 
 /** Returns a schema's text together with a flat list of all schemas that it references, directly or not. */
-export function sourceOf(root: SchemaDefinition): SchemaSource {
+export function jsonSchemaSourceOf(root: SchemaDefinition): SchemaSource {
   const texts = new Map<string, string>();
   const visit = ({ references }: SchemaDefinition): void => {
     for (const { name, definition } of references) {
@@ -77,7 +88,7 @@ const ROOT_URI = 'schema://registry/';
 const URI_LENGTH_MAX = 2000;
 /** The maximum length of a property name in a schema. It keeps comparisons of names cheap. */
 const NAME_LENGTH_MAX = 2000;
-const TYPE_MASKS = new Map<Json, number>(Object.entries(TYPES));
+const TYPE_MASKS = new Map<Json, number>(Object.entries(JSON_TYPE_BITS));
 const FIRST_DRAFTS = new Map(
   Object.entries({
     const: 6,
@@ -93,7 +104,11 @@ const FIRST_DRAFTS = new Map(
     prefixItems: 2020,
   }),
 );
-const SIZES = { Length: TYPES.string, Items: TYPES.array, Properties: TYPES.object };
+const SIZES = {
+  Length: JSON_TYPE_BITS.string,
+  Items: JSON_TYPE_BITS.array,
+  Properties: JSON_TYPE_BITS.object,
+};
 
 interface Place {
   readonly value: Json;
@@ -112,15 +127,15 @@ interface Scope {
 
 class Compiler {
   readonly #options: Options;
-  readonly #budget = new WorkBudget();
+  readonly #budget = new SchemaWorkBudget();
   readonly #nodes = new Map<JsonObject, SchemaNode>();
   readonly #places = new Map<SchemaNode, Place>();
   readonly #imports = new Map<string, Place>();
   readonly #resources = new Map<string, Set<Place>>();
   readonly #references = new Map<SchemaNode, Place>();
-  readonly #patterns = new Map<string, Pattern>();
+  readonly #patterns = new Map<string, JsonSchemaPattern>();
   readonly #heights = new Map<SchemaNode, number>([
-    [ANY, 1],
+    [ANY_JSON_SCHEMA, 1],
     [NEVER, 1],
   ]);
 
@@ -145,7 +160,7 @@ class Compiler {
   #document(document: Scope['document'], uri: string, draft: number): Place {
     let value: Json;
     try {
-      value = parseExactJson(document.text, DEPTH_MAX, VALUES_MAX);
+      value = parseExactJson(document.text, SCHEMA_NESTING_DEPTH_MAX, JSON_DOCUMENT_VALUES_MAX);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
       throw new SchemaError(prefixOf(document) + error.message);
@@ -164,7 +179,7 @@ class Compiler {
   #node(place: Place): SchemaNode {
     const raw = place.value;
     this.#budget.spend(20);
-    if (typeof raw === 'boolean') return raw ? ANY : NEVER;
+    if (typeof raw === 'boolean') return raw ? ANY_JSON_SCHEMA : NEVER;
     if (!isJsonObject(raw)) fail(place, 'a schema must be an object, true or false');
     let node = this.#nodes.get(raw);
     if (node !== undefined) return node;
@@ -253,7 +268,11 @@ class Compiler {
         node[key] = this.#node(at);
         break;
       case 'if':
-        node.condition = [this.#node(at), sibling('then') ?? ANY, sibling('else') ?? ANY];
+        node.condition = [
+          this.#node(at),
+          sibling('then') ?? ANY_JSON_SCHEMA,
+          sibling('else') ?? ANY_JSON_SCHEMA,
+        ];
         break;
       case 'then':
       case 'else':
@@ -320,7 +339,9 @@ class Compiler {
             TYPE_MASKS.get(each.value) ??
             fail(
               each,
-              `${clippedText(exactJsonText(each.value))} is no type; use ${Object.keys(TYPES)
+              `${clippedText(exactJsonText(each.value))} is no type; use ${Object.keys(
+                JSON_TYPE_BITS,
+              )
                 .map((name) => `"${name}"`)
                 .join(', ')}`,
             );
@@ -329,7 +350,7 @@ class Compiler {
       case 'enum':
       case 'const': {
         const entries = (key === 'enum' ? elements(at) : [at]).map(
-          (each) => [keyOf(each.value, this.#budget), each.value] as const,
+          (each) => [jsonEqualityKey(each.value, this.#budget), each.value] as const,
         );
         this.#budget.spend(20 * entries.length);
         node.values = new Map(entries.filter(([each]) => node.values?.has(each) ?? true));
@@ -345,7 +366,13 @@ class Compiler {
         const exclusive = key === flag || node.raw[flag] === true;
         node.bounds = [
           ...node.bounds,
-          { keyword: exclusive ? flag : key, types: TYPES.number, limit: value, side, exclusive },
+          {
+            keyword: exclusive ? flag : key,
+            types: JSON_TYPE_BITS.number,
+            limit: value,
+            side,
+            exclusive,
+          },
         ];
         break;
       }
@@ -384,7 +411,7 @@ class Compiler {
 
   #count(at: Place): number {
     const whole =
-      isNumeric(at.value) && typeOf(at.value, this.#budget) === TYPES.integer
+      isNumeric(at.value) && jsonTypeBitOf(at.value, this.#budget) === JSON_TYPE_BITS.integer
         ? Number(numberText(at.value))
         : -1;
     return whole >= 0
@@ -392,7 +419,7 @@ class Compiler {
       : fail(at, 'must be an integer, 0 or more');
   }
 
-  #pattern(source: string, at: Place): Pattern {
+  #pattern(source: string, at: Place): JsonSchemaPattern {
     try {
       const pattern = this.#patterns.get(source) ?? {
         source,
@@ -401,7 +428,7 @@ class Compiler {
       this.#patterns.set(source, pattern);
       return pattern;
     } catch (error) {
-      if (error instanceof BudgetError)
+      if (error instanceof SchemaWorkBudgetError)
         fail(
           at,
           `the schema is too complex with this pattern; use "maxLength" in place of large counts`,
@@ -427,7 +454,7 @@ class Compiler {
       const found = [...(this.#resources.get(this.#uri(address, at) ?? '') ?? [])];
       if (
         found.length > 1 &&
-        new Set(found.map(({ value }) => keyOf(value, this.#budget))).size > 1
+        new Set(found.map(({ value }) => jsonEqualityKey(value, this.#budget))).size > 1
       )
         fail(at, `different schemas have the id ${quoted}`);
       target =
@@ -455,8 +482,8 @@ class Compiler {
     let height = this.#heights.get(node);
     if (height === 0)
       fail(from, 'the references form a loop that never reaches a property or an item');
-    if (depth + (height ?? 1) > DEPTH_MAX)
-      fail(place, `the references are nested deeper than ${DEPTH_MAX} levels`);
+    if (depth + (height ?? 1) > SCHEMA_NESTING_DEPTH_MAX)
+      fail(place, `the references are nested deeper than ${SCHEMA_NESTING_DEPTH_MAX} levels`);
     if (height !== undefined) return height;
     this.#heights.set(node, 0);
     node.inPlace = node.allOf.concat(
@@ -477,7 +504,7 @@ class Compiler {
    * the compatibility check understands only the latter.
    */
   #simplifyUnevaluated(node: SchemaNode): void {
-    const parts = conjunctsOf([node], this.#budget);
+    const parts = expandAllOfAndRefs([node], this.#budget);
     const plain = (part: SchemaNode): boolean =>
       part.inPlace.length === part.allOf.length &&
       !part.additionalProperties &&
@@ -485,7 +512,9 @@ class Compiler {
     if (!parts.every(plain)) return;
     const names = parts.flatMap(({ properties }) => [...properties.keys()]);
     this.#budget.spend(10 * names.length);
-    node.properties = new Map(names.map((name) => [name, node.properties.get(name) ?? ANY]));
+    node.properties = new Map(
+      names.map((name) => [name, node.properties.get(name) ?? ANY_JSON_SCHEMA]),
+    );
     node.additionalProperties = node.unevaluatedProperties;
     node.unevaluatedProperties = undefined;
   }
@@ -501,7 +530,7 @@ function resolveUri(address: string, base: string): string | undefined {
 function child(parent: Place, key: string): Place | undefined {
   const from = parent.value;
   const value = isJsonObject(from)
-    ? own(from, key)
+    ? ownJsonProperty(from, key)
     : Array.isArray(from) && /^\d+$/.test(key)
       ? from[Number(key)]
       : undefined;
@@ -536,7 +565,7 @@ function elements(parent: Place): Place[] {
 /** Interns a string by using it as a property name, so that V8 compares it in constant time. */
 function interned(text: string): string {
   const holder = {};
-  setOwn(holder, text, true);
+  setOwnProperty(holder, text, true);
   return Object.keys(holder)[0] ?? text;
 }
 
@@ -550,7 +579,7 @@ function fail(place: Place, cause: string): never {
   for (let at = place; at.parent; at = at.parent)
     path.unshift(Array.isArray(at.parent.value) ? Number(at.key) : at.key);
   const { document } = place.scope;
-  const where = path.length === 0 ? '' : `${pathText(path)}: `;
+  const where = path.length === 0 ? '' : `${jsonPathText(path)}: `;
   throw new SchemaError(
     `${prefixOf(document)}${positionInJson(document.text, path)}: ${where}${cause}`,
   );

@@ -5,20 +5,20 @@
  */
 import { exactJsonText } from '../exact-json.ts';
 import { SchemaError } from '../schema.ts';
-import { compile } from './compile.ts';
+import { compileJsonSchema } from './compile.ts';
 import {
   ARKTYPE_CORRECTIONS,
   ARKTYPE_OPTIONS,
-  noteArkType,
+  addArkTypeSchemaNotes,
   withOpenObjects,
 } from './derived/arktype.ts';
 import type { ArkType } from './derived/arktype.ts';
 import { closedForm, reachable } from './derived/closed-form.ts';
-import { addNote } from './derived/notes.ts';
-import { ASYNC } from './derived/refusals.ts';
+import { addJsonSchemaNote } from './derived/notes.ts';
+import { ASYNC_SCHEMA_MESSAGE } from './derived/refusals.ts';
 import { VALIBOT_OPTIONS } from './derived/valibot.ts';
 import { plainDigestOf } from './derived/versions.ts';
-import { isPreprocess, overrideZod } from './derived/zod.ts';
+import { isZodPreprocess, overrideZod } from './derived/zod.ts';
 import type { ZodOverride } from './derived/zod.ts';
 import { NEVER } from './node.ts';
 import type { Matcher, SchemaNode } from './node.ts';
@@ -49,7 +49,7 @@ export function deriveJsonSchema(schema: StandardSchema): Derived {
   let preprocesses = false;
   const override = (context: ZodOverride): void => {
     overrideZod(context);
-    preprocesses ||= isPreprocess(context.zodSchema);
+    preprocesses ||= isZodPreprocess(context.zodSchema);
   };
   const given =
     vendor === 'arktype'
@@ -57,16 +57,17 @@ export function deriveJsonSchema(schema: StandardSchema): Derived {
       : jsonSchemaOf(schema, { zod: { override }, valibot: VALIBOT_OPTIONS }[vendor]);
   const closed = closedForm(withStrictBranches(given), compileOwn);
   const nodes = reachable([closed]);
-  if (vendor === 'arktype' && 'select' in schema) noteArkType(schema as unknown as ArkType, nodes);
+  if (vendor === 'arktype' && 'select' in schema)
+    addArkTypeSchemaNotes(schema as unknown as ArkType, nodes);
   for (const { raw, pattern, multipleOf = 1 } of nodes) {
-    if (Number(raw['minLength']) > 1) addNote(raw, 'inexact', 'minLength');
-    if (!Number.isInteger(multipleOf)) addNote(raw, 'inexact', 'multipleOf');
+    if (Number(raw['minLength']) > 1) addJsonSchemaNote(raw, 'inexact', 'minLength');
+    if (!Number.isInteger(multipleOf)) addJsonSchemaNote(raw, 'inexact', 'multipleOf');
     if (pattern && !('format' in raw) && COUNTS_UNITS.test(pattern.source))
-      addNote(raw, 'inexact', 'pattern');
+      addJsonSchemaNote(raw, 'inexact', 'pattern');
   }
   const plain = closedForm(jsonSchemaOf(schema), (text) => compileOwn(text, () => () => true));
-  addNote(closed.raw, 'library', vendor);
-  addNote(closed.raw, 'plain', plainDigestOf(plain));
+  addJsonSchemaNote(closed.raw, 'library', vendor);
+  addJsonSchemaNote(closed.raw, 'plain', plainDigestOf(plain));
   const text = exactJsonText(closed.raw);
   const root = compileOwn(text);
   // Consumers normally strip undeclared properties before parsing. But `z.preprocess` may need
@@ -85,14 +86,14 @@ function withStrictBranches(text: string): string {
   for (const { unions } of reachable([root]))
     for (const branch of unions.flatMap(({ branches }) => branches)) {
       const { raw, additionalProperties } = ('$ref' in branch.raw && branch.allOf[0]) || branch;
-      if (additionalProperties === NEVER) addNote(raw, 'strict', 'true');
+      if (additionalProperties === NEVER) addJsonSchemaNote(raw, 'strict', 'true');
     }
   return exactJsonText(root.raw);
 }
 
 function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {
   const { vendor, jsonSchema } = schema['~standard'];
-  if ('async' in schema && schema.async === true) throw new SchemaError(ASYNC);
+  if ('async' in schema && schema.async === true) throw new SchemaError(ASYNC_SCHEMA_MESSAGE);
   if (typeof jsonSchema?.input !== 'function') {
     throw new SchemaError(
       `this ${vendor} schema gives no JSON Schema; use zod 4.2 or later (not zod/mini), ArkType, or Valibot with toStandardJsonSchema()`,
@@ -111,7 +112,7 @@ function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {
 }
 
 const compileOwn = (text: string, compilePattern = ownPattern): SchemaNode =>
-  compile({ text, imports: [] }, { strict: true, compilePattern }).root;
+  compileJsonSchema({ text, imports: [] }, { strict: true, compilePattern }).root;
 
 /** Compiles a pattern from the user's own schema. It is trusted, so a native, backtracking RegExp is fine. */
 function ownPattern(source: string): Matcher {

@@ -1,5 +1,5 @@
-import type { WorkBudget } from './budget.ts';
-import { ANY, SchemaNode, numberText } from './node.ts';
+import type { SchemaWorkBudget } from './budget.ts';
+import { ANY_JSON_SCHEMA, SchemaNode, numberText } from './node.ts';
 
 /** A schema prepared for comparison: its constraints serialized as `text`, and its subschemas as `children`. */
 interface Shape {
@@ -13,16 +13,16 @@ interface Pair {
   readonly parent: string | undefined;
 }
 
-const BARE_REFERENCE = Object.assign(new SchemaNode(), { allOf: [ANY] });
+const BARE_REFERENCE = Object.assign(new SchemaNode(), { allOf: [ANY_JSON_SCHEMA] });
 
 /** Finds subschemas that differ only in annotations, also through references and cycles. */
-export class Equivalence {
-  readonly #budget: WorkBudget;
+export class JsonSchemaEquivalence {
+  readonly #budget: SchemaWorkBudget;
   readonly #ids = new Map<SchemaNode, number>();
   readonly #shapes = new Map<SchemaNode, Shape>();
   readonly #known = new Map<string, boolean>();
 
-  constructor(budget: WorkBudget) {
+  constructor(budget: SchemaWorkBudget) {
     this.#budget = budget;
   }
 

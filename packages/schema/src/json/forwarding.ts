@@ -4,11 +4,16 @@
  * original 500. We do so only if the output topic's schema parses the original to the field's
  * current value.
  */
-import type { Conversion, Forwarding } from '../typed-schema.ts';
-import { pathText } from './node.ts';
-import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
-import type { Part, Path } from './parts/part.ts';
-import { isRecord } from './payload.ts';
+import type { SchemaTransformedField, ForwardedValueOrigin } from '../typed-schema.ts';
+import { jsonPathText } from './node.ts';
+import {
+  REJECTED_BY_SUBSCHEMA,
+  mapJsonMembers,
+  memberOf,
+  payloadErrorAtPath,
+} from './parts/part.ts';
+import type { LibrarySubschema, Path } from './parts/part.ts';
+import { isPlainJsonObject } from './payload.ts';
 import { parseOriginOf } from './parse-origins.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
@@ -17,7 +22,7 @@ const INPUT_LENGTH_MAX = 200;
 const AMBIGUOUS =
   "has the value that was read, which its transform would convert a second time; define the topic with { takes: 'output' } to keep the value, or with { takes: 'input' } to convert it";
 
-interface Origin extends Forwarding {
+interface Origin extends ForwardedValueOrigin {
   /**
    * The field values, as "PATH VALUE", that the user's code has written without copying them from a
    * consumed record. For example, "fee 500" is here if a handler sets a fixed fee of 500.
@@ -26,8 +31,8 @@ interface Origin extends Forwarding {
 }
 
 /** Undoes the schema's transforms on a parsed value. Throws a `PayloadError` if that is impossible or ambiguous. */
-export function undoTransforms(
-  part: Part,
+export function undoSchemaTransforms(
+  part: LibrarySubschema,
   value: unknown,
   given: Origin,
   path: Path = [],
@@ -39,53 +44,60 @@ export function undoTransforms(
   if (value === undefined || (from.kind === 'input' && typeof value !== 'object')) return value;
   const { shape } = part;
   if (shape.kind === 'container')
-    return mapMembers(shape, value, (inner, member, step) => {
+    return mapJsonMembers(shape, value, (inner, member, step) => {
       const source = memberOf(from.source, step);
-      return inner ? undoTransforms(inner, member, { ...from, source }, [...path, step]) : member;
+      return inner
+        ? undoSchemaTransforms(inner, member, { ...from, source }, [...path, step])
+        : member;
     });
   if (shape.kind === 'intersection')
     return shape.sides.reduce<unknown>(
-      (input, side) => undoTransforms(side, input, from, path),
+      (input, side) => undoSchemaTransforms(side, input, from, path),
       value,
     );
   if (from.kind === 'input') return fromInside(part, value, from, path);
 
   const asInput = part.run(value);
   if (isDeepEqual(asInput, value)) return value;
-  const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
+  const entry = asInput !== REJECTED_BY_SUBSCHEMA && from.kind !== 'output' && entryOf(path, value);
   if (entry && from.inputs?.has(entry)) {
     if (from.kind === 'derived' || from.isConstant?.(path)) return value;
     // The value equals the one that was consumed. If the user's code copied it, we must undo the
     // schema's transform; if it is a constant, we must not. We cannot tell which, so throw.
-    if (isDeepEqual(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
+    if (isDeepEqual(part.run(from.source), value)) throw payloadErrorAtPath(path, AMBIGUOUS);
   }
   // Decide whether to search for JSON that the schema parses to exactly this value. One such case
   // is a field that the consumed record lacked and that got a default like `new Date()`. If we
   // omitted the field again, the next consumer would get a different date.
-  const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
-  const reversed = mayReverse ? part.inputFor(value) : INVALID;
-  if (reversed !== INVALID) return reversed;
+  const mayReverse =
+    from.kind === 'output' || (from.source === undefined && asInput === REJECTED_BY_SUBSCHEMA);
+  const reversed = mayReverse ? part.inputFor(value) : REJECTED_BY_SUBSCHEMA;
+  if (reversed !== REJECTED_BY_SUBSCHEMA) return reversed;
   if (from.kind !== 'derived' && isDeepEqual(part.run(from.source), value)) return from.source;
 
   const inside = fromInside(part, value, from, path);
   if (from.kind === 'output' ? agrees(part.run(inside), value) : shape.kind === 'wrapper')
     return inside;
   const isKnown = from.source !== undefined || from.kind !== 'derived';
-  const restored = isKnown ? overlaid(part, value, inside, from.source) : INVALID;
-  if (restored !== INVALID && (from.kind !== 'output' || agrees(part.run(restored), value))) {
+  const restored = isKnown ? overlaid(part, value, inside, from.source) : REJECTED_BY_SUBSCHEMA;
+  if (
+    restored !== REJECTED_BY_SUBSCHEMA &&
+    (from.kind !== 'output' || agrees(part.run(restored), value))
+  ) {
     const output = part.run(inside);
-    if (from.kind !== 'derived' || output === INVALID) return restored;
+    if (from.kind !== 'derived' || output === REJECTED_BY_SUBSCHEMA) return restored;
     if (isDeepEqual(part.run(restored), output)) return inside;
-    if (!from.isConstant?.(path)) throw refusal(path, AMBIGUOUS);
+    if (!from.isConstant?.(path)) throw payloadErrorAtPath(path, AMBIGUOUS);
   }
   if (entry && from.kind === 'derived' && from.inputs && from.inputs.size < INPUTS_MAX)
     from.inputs.add(entry);
-  if (from.kind !== 'output' && part.run(inside) !== INVALID) return inside;
+  if (from.kind !== 'output' && part.run(inside) !== REJECTED_BY_SUBSCHEMA) return inside;
   const input = part.inputFor(value);
-  if (input !== INVALID) return input;
+  if (input !== REJECTED_BY_SUBSCHEMA) return input;
   // If the value is invalid, return it anyway: the validation before writing gives a clearer error.
-  if (from.kind !== 'output' || (asInput === INVALID && shape.kind === 'leaf')) return inside;
-  throw refusal(
+  if (from.kind !== 'output' || (asInput === REJECTED_BY_SUBSCHEMA && shape.kind === 'leaf'))
+    return inside;
+  throw payloadErrorAtPath(
     path,
     "no input is known that is read as this value; use a codec such as z.codec() in place of the transform, or send inputs to a definition with { takes: 'input' }",
   );
@@ -97,64 +109,74 @@ const entryOf = (path: Path, value: unknown): string | false => {
 };
 
 /** Finds a field whose value the schema's transform changes without changing its type, as from cents to euros. */
-export function findConvertedField(
+export function findSchemaTransformedField(
   given: unknown,
   stored: unknown,
   output: unknown,
   path: Path = [],
-): Conversion | undefined {
+): SchemaTransformedField | undefined {
   if (stored === output || given === output || typeof given !== typeof output) return undefined;
-  if (typeof given !== 'object') return { path: pathText(path), output };
+  if (typeof given !== 'object') return { path: jsonPathText(path), output };
   for (const step of Array.isArray(stored)
     ? stored.keys()
-    : Object.keys(isRecord(stored) ? stored : {})) {
+    : Object.keys(isPlainJsonObject(stored) ? stored : {})) {
     const at = (value: unknown): unknown => memberOf(value, step);
-    const found = findConvertedField(at(given), at(stored), at(output), [...path, step]);
+    const found = findSchemaTransformedField(at(given), at(stored), at(output), [...path, step]);
     if (found) return found;
   }
   return undefined;
 }
 
 /** Undoes transforms one level down in the schema, such as inside an `optional()` or a union's branch. */
-function fromInside(part: Part, value: unknown, from: Origin, path: Path): unknown {
+function fromInside(part: LibrarySubschema, value: unknown, from: Origin, path: Path): unknown {
   const { shape } = part;
   if (shape.kind === 'wrapper')
-    return shape.intercepts?.(value) ? value : undoTransforms(shape.inner, value, from, path);
+    return shape.intercepts?.(value) ? value : undoSchemaTransforms(shape.inner, value, from, path);
   if (typeof value !== 'object') return value;
   if (shape.kind === 'pipe') {
-    const passed = shape.next && undoTransforms(shape.next, value, from, path);
-    return passed && passed !== value ? passed : undoTransforms(shape.inner, value, from, path);
+    const passed = shape.next && undoSchemaTransforms(shape.next, value, from, path);
+    return passed && passed !== value
+      ? passed
+      : undoSchemaTransforms(shape.inner, value, from, path);
   }
   for (const option of shape.kind === 'union' ? shape.optionsFor(value) : []) {
     // Test if the value fits this union branch. Avoid the mode 'output', where a mismatch throws.
     const kind = from.kind === 'input' ? 'input' : 'read';
-    const input = undoTransforms(option, value, { ...from, kind }, path);
-    if (option.run(input) === INVALID) continue;
-    return kind === from.kind ? input : undoTransforms(option, value, from, path);
+    const input = undoSchemaTransforms(option, value, { ...from, kind }, path);
+    if (option.run(input) === REJECTED_BY_SUBSCHEMA) continue;
+    return kind === from.kind ? input : undoSchemaTransforms(option, value, from, path);
   }
   return value;
 }
 
 /** Undoes a transform of a whole object, by restoring unmodified properties from the consumed JSON (`source`). */
-function overlaid(part: Part, value: unknown, changed: unknown, source: unknown): unknown {
+function overlaid(
+  part: LibrarySubschema,
+  value: unknown,
+  changed: unknown,
+  source: unknown,
+): unknown {
   if (isDeepEqual(part.run(source), value)) return source;
-  if (!isRecord(value) || !isRecord(changed) || !isRecord(source)) return INVALID;
+  if (!isPlainJsonObject(value) || !isPlainJsonObject(changed) || !isPlainJsonObject(source))
+    return REJECTED_BY_SUBSCHEMA;
   const read = part.run({ ...changed, ...source });
-  if (!isRecord(read)) return INVALID;
+  if (!isPlainJsonObject(read)) return REJECTED_BY_SUBSCHEMA;
   const isKept = (name: string): boolean => isDeepEqual(read[name], value[name]);
   const kept = Object.entries(source).filter(([name]) => isKept(name));
   const input = { ...changed, ...Object.fromEntries(kept) };
   const output = part.run(input);
   const holds = (name: string): boolean =>
     !isKept(name) || isDeepEqual(memberOf(output, name), value[name]);
-  return output !== INVALID && Object.keys(value).every(holds) ? input : INVALID;
+  return output !== REJECTED_BY_SUBSCHEMA && Object.keys(value).every(holds)
+    ? input
+    : REJECTED_BY_SUBSCHEMA;
 }
 
 /** Whether `output` deeply equals `value`, ignoring the properties that only one of them has. */
 function agrees(output: unknown, value: unknown): boolean {
   if (Array.isArray(output) && Array.isArray(value))
     return output.length === value.length && value.every((item, at) => agrees(output[at], item));
-  if (!isRecord(output) || !isRecord(value)) return isDeepEqual(output, value);
+  if (!isPlainJsonObject(output) || !isPlainJsonObject(value)) return isDeepEqual(output, value);
   return Object.keys(output).every(
     (name) => value[name] === undefined || agrees(output[name], value[name]),
   );

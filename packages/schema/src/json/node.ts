@@ -1,10 +1,10 @@
 /** Defines `SchemaNode`, a compiled JSON Schema or subschema. It has the same structure for all JSON Schema drafts. */
 import { ExactNumber, decimalOf } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import type { WorkBudget } from './budget.ts';
+import type { SchemaWorkBudget } from './budget.ts';
 
 /** A bit mask for each JSON type. `number` has two bits: 4 for integers, and 8 for all other numbers. */
-export const TYPES = {
+export const JSON_TYPE_BITS = {
   null: 1,
   boolean: 2,
   number: 12,
@@ -13,20 +13,20 @@ export const TYPES = {
   array: 32,
   object: 64,
 } as const;
-export const ALL_TYPES = 127;
+export const ALL_JSON_TYPE_BITS = 127;
 
-export type Numeric = number | ExactNumber;
-export type Matcher = (text: string, budget: WorkBudget) => boolean;
-export interface Pattern {
+export type JsonNumeric = number | ExactNumber;
+export type Matcher = (text: string, budget: SchemaWorkBudget) => boolean;
+export interface JsonSchemaPattern {
   readonly source: string;
   readonly matches: Matcher;
 }
 
 /** A limit of a number, or of the size of a string, array or object. */
-export interface Bound {
+export interface JsonSchemaBound {
   readonly keyword: string;
   readonly types: number;
-  readonly limit: Numeric;
+  readonly limit: JsonNumeric;
   /** The direction of the limit: 1 for a lower limit, and -1 for an upper one. */
   readonly side: number;
   readonly exclusive: boolean;
@@ -37,12 +37,12 @@ const NO_NAMES: ReadonlyMap<string, never> = new Map<string, never>();
 
 export class SchemaNode {
   raw: JsonObject = {};
-  types: number = ALL_TYPES;
-  /** The values of `enum` or `const`, by their `keyOf`. */
+  types: number = ALL_JSON_TYPE_BITS;
+  /** The values of `enum` or `const`, by their `jsonEqualityKey`. */
   values: ReadonlyMap<string, Json> | undefined;
-  bounds: readonly Bound[] = NONE;
-  multipleOf: Numeric | undefined;
-  pattern: Pattern | undefined;
+  bounds: readonly JsonSchemaBound[] = NONE;
+  multipleOf: JsonNumeric | undefined;
+  pattern: JsonSchemaPattern | undefined;
   format: string | undefined;
   prefixItems: readonly SchemaNode[] = NONE;
   items: SchemaNode | undefined;
@@ -52,7 +52,7 @@ export class SchemaNode {
   properties: ReadonlyMap<string, SchemaNode> = NO_NAMES;
   /** The properties that have one possible value. They tell the branches of a union apart. */
   tags: readonly (readonly [string, SchemaNode])[] = NONE;
-  patternProperties: readonly (readonly [Pattern, SchemaNode])[] = NONE;
+  patternProperties: readonly (readonly [JsonSchemaPattern, SchemaNode])[] = NONE;
   additionalProperties: SchemaNode | undefined;
   unevaluatedProperties: SchemaNode | undefined;
   propertyNames: SchemaNode | undefined;
@@ -60,23 +60,26 @@ export class SchemaNode {
   dependencies: readonly (readonly [string, SchemaNode])[] = NONE;
   /** The subschemas that must all match, including the target of `$ref`. */
   allOf: readonly SchemaNode[] = NONE;
-  unions: readonly Union[] = NONE;
+  unions: readonly JsonSchemaUnion[] = NONE;
   not: SchemaNode | undefined;
   condition: readonly [test: SchemaNode, then: SchemaNode, otherwise: SchemaNode] | undefined;
   /** The subschemas that apply to the whole value, such as those of `allOf` or `if`, and not to its members. */
   inPlace: readonly SchemaNode[] = NONE;
 }
 
-export interface Union {
+export interface JsonSchemaUnion {
   readonly keyword: 'anyOf' | 'oneOf';
   readonly branches: readonly SchemaNode[];
 }
 
-export const ANY: SchemaNode = new SchemaNode();
+export const ANY_JSON_SCHEMA: SchemaNode = new SchemaNode();
 export const NEVER: SchemaNode = Object.assign(new SchemaNode(), { types: 0 });
 
 /** Returns the given schemas, plus all schemas that they include through `allOf` or `$ref`, recursively. */
-export function conjunctsOf(nodes: readonly SchemaNode[], budget: WorkBudget): SchemaNode[] {
+export function expandAllOfAndRefs(
+  nodes: readonly SchemaNode[],
+  budget: SchemaWorkBudget,
+): SchemaNode[] {
   const all = new Set(nodes);
   for (const { allOf } of all) {
     budget.spend(3 + allOf.length);
@@ -86,7 +89,11 @@ export function conjunctsOf(nodes: readonly SchemaNode[], budget: WorkBudget): S
 }
 
 /** Returns the schemas for property `name`, from `properties`, `patternProperties` or `additionalProperties`. */
-export function propertySchemas(node: SchemaNode, name: string, budget: WorkBudget): SchemaNode[] {
+export function propertySchemas(
+  node: SchemaNode,
+  name: string,
+  budget: SchemaWorkBudget,
+): SchemaNode[] {
   budget.spend(2);
   const declared = node.properties.get(name);
   const found = declared === undefined ? [] : [declared];
@@ -95,37 +102,38 @@ export function propertySchemas(node: SchemaNode, name: string, budget: WorkBudg
   return found.length === 0 && node.additionalProperties ? [node.additionalProperties] : found;
 }
 
-export const own = (object: JsonObject, name: string): Json | undefined =>
+export const ownJsonProperty = (object: JsonObject, name: string): Json | undefined =>
   Object.hasOwn(object, name) ? object[name] : undefined;
 
-export function typeOf(value: Json, budget: WorkBudget): number {
-  if (typeof value === 'string') return TYPES.string;
+export function jsonTypeBitOf(value: Json, budget: SchemaWorkBudget): number {
+  if (typeof value === 'string') return JSON_TYPE_BITS.string;
   if (typeof value === 'number') return Number.isInteger(value) ? 4 : 8;
-  if (typeof value === 'boolean') return TYPES.boolean;
-  if (value === null) return TYPES.null;
+  if (typeof value === 'boolean') return JSON_TYPE_BITS.boolean;
+  if (value === null) return JSON_TYPE_BITS.null;
   if (value instanceof ExactNumber) return decimal(value, budget).exponent >= 0 ? 4 : 8;
-  return Array.isArray(value) ? TYPES.array : TYPES.object;
+  return Array.isArray(value) ? JSON_TYPE_BITS.array : JSON_TYPE_BITS.object;
 }
 
-const TYPE_TEXTS = Array.from({ length: ALL_TYPES + 1 }, (_, types) =>
+const TYPE_TEXTS = Array.from({ length: ALL_JSON_TYPE_BITS + 1 }, (_, types) =>
   ['null', 'boolean', 'integer', 'number', 'string', 'array', 'object']
     .filter((name, bit) => types & (1 << bit) && !(name === 'integer' && types & 8))
     .join(' or '),
 );
-export const typesText = (types: number): string => TYPE_TEXTS[types] ?? '';
+export const jsonTypeBitsText = (types: number): string => TYPE_TEXTS[types] ?? '';
 
 /** Returns a string to use as a Map key for a value. Values that are equal in JSON Schema get the same string. */
-export function keyOf(value: Json, budget: WorkBudget): string {
+export function jsonEqualityKey(value: Json, budget: SchemaWorkBudget): string {
   let key: string;
   if (typeof value === 'string') key = `${value.length}"${value}`;
   else if (value === null || typeof value === 'boolean') key = String(value);
   else if (typeof value === 'number' && Math.abs(value) <= Number.MAX_SAFE_INTEGER)
     key = String(value);
   else if (isNumeric(value)) key = Object.values(decimal(value, budget)).join('*');
-  else if (Array.isArray(value)) key = `[${value.map((item) => keyOf(item, budget)).join()}]`;
+  else if (Array.isArray(value))
+    key = `[${value.map((item) => jsonEqualityKey(item, budget)).join()}]`;
   else {
-    const names = namesOf(value, budget).sort();
-    key = `{${names.map((name) => `${keyOf(name, budget)}:${keyOf(value[name] ?? null, budget)}`).join()}}`;
+    const names = definedPropertyNames(value, budget).sort();
+    key = `{${names.map((name) => `${jsonEqualityKey(name, budget)}:${jsonEqualityKey(value[name] ?? null, budget)}`).join()}}`;
   }
   // Long keys cost more: V8 does not hash strings above 16 KiB, so a Set of them is slow.
   budget.spend(6 + (key.length >> (key.length < 16_000 ? 4 : 1)));
@@ -133,19 +141,19 @@ export function keyOf(value: Json, budget: WorkBudget): string {
 }
 
 /** Lists an object's property names, except those whose value is `undefined`. */
-export function namesOf(object: JsonObject, budget: WorkBudget): string[] {
+export function definedPropertyNames(object: JsonObject, budget: SchemaWorkBudget): string[] {
   const names = Object.keys(object);
   budget.spend(names.length * (names.length > 100 ? 12 : 1));
   return names.filter((name) => object[name] !== undefined);
 }
 
-export const isNumeric = (value: unknown): value is Numeric =>
+export const isNumeric = (value: unknown): value is JsonNumeric =>
   typeof value === 'number' || value instanceof ExactNumber;
-export const numberText = (number: Numeric): string =>
+export const numberText = (number: JsonNumeric): string =>
   typeof number === 'number' ? String(number) : number.text;
 
 /** The result is negative if `a` is less than `b`, and zero if they are equal. */
-export function compareNumbers(a: Numeric, b: Numeric, budget: WorkBudget): number {
+export function compareNumbers(a: JsonNumeric, b: JsonNumeric, budget: SchemaWorkBudget): number {
   if (typeof a === 'number' && typeof b === 'number') return a - b;
   const [x, y] = [decimal(a, budget), decimal(b, budget)];
   if (x.sign !== y.sign) return x.sign - y.sign;
@@ -153,7 +161,11 @@ export function compareNumbers(a: Numeric, b: Numeric, budget: WorkBudget): numb
   return x.sign * (magnitude || Number(x.digits > y.digits) - Number(x.digits < y.digits));
 }
 
-export function isMultiple(value: Numeric, divisor: Numeric, budget: WorkBudget): boolean {
+export function isMultiple(
+  value: JsonNumeric,
+  divisor: JsonNumeric,
+  budget: SchemaWorkBudget,
+): boolean {
   if (Number.isSafeInteger(value) && Number.isSafeInteger(divisor))
     return Number(value) % Number(divisor) === 0;
   const [x, y] = [decimal(value, budget), decimal(divisor, budget)];
@@ -165,7 +177,7 @@ export function isMultiple(value: Numeric, divisor: Numeric, budget: WorkBudget)
   return zeros >= 0 && (BigInt(x.digits) * 10n ** BigInt(zeros)) % BigInt(y.digits) === 0n;
 }
 
-function decimal(number: Numeric, budget: WorkBudget): ReturnType<typeof decimalOf> {
+function decimal(number: JsonNumeric, budget: SchemaWorkBudget): ReturnType<typeof decimalOf> {
   budget.spend(10 + (typeof number === 'number' ? 0 : number.text.length >> 2));
   return decimalOf(number);
 }
@@ -174,7 +186,7 @@ export const clippedText = (text: string): string =>
   text.length > 80 ? `${text.slice(0, 80)}…` : text;
 
 /** Writes a path as `items[2].price`. The step `*` stands for any property, and `[]` for any item. */
-export const pathText = (path: readonly (string | number)[]): string =>
+export const jsonPathText = (path: readonly (string | number)[]): string =>
   path
     .map((step, index) => {
       if (step === '[]') return step;
@@ -184,5 +196,5 @@ export const pathText = (path: readonly (string | number)[]): string =>
     })
     .join('');
 
-export const titleOf = ({ raw }: SchemaNode): string | undefined =>
+export const jsonSchemaTitle = ({ raw }: SchemaNode): string | undefined =>
   typeof raw['title'] === 'string' ? raw['title'] : undefined;

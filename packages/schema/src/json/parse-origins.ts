@@ -2,9 +2,9 @@
  * Remembers the original JSON of each object that a schema has transformed, so that producing the
  * object to another topic does not apply the transform twice.
  */
-import { DEPTH_MAX } from '../limits.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { memberOf } from './parts/part.ts';
-import { isRecord } from './payload.ts';
+import { isPlainJsonObject } from './payload.ts';
 
 export { memberOf };
 
@@ -39,7 +39,7 @@ export const parseOriginOf = (value: unknown): ParseOrigin | undefined =>
 /** Whether the value is or contains an object that a schema has transformed. True if it is too deep to search. */
 export const hasParseOrigins = (value: unknown, depth = 0): boolean =>
   isObject(value) &&
-  (depth > DEPTH_MAX ||
+  (depth > SCHEMA_NESTING_DEPTH_MAX ||
     readings.has(value) ||
     Object.values(value).some((member) => hasParseOrigins(member, depth + 1)));
 
@@ -49,7 +49,7 @@ export function noteParseOrigin(
   input: unknown,
   depth = 0,
 ): ParseOrigin | undefined {
-  if (output === input || depth > DEPTH_MAX) return undefined;
+  if (output === input || depth > SCHEMA_NESTING_DEPTH_MAX) return undefined;
   let [differs, isConverted, keepsType] = [
     true,
     input !== undefined,
@@ -57,7 +57,7 @@ export function noteParseOrigin(
   ];
   let isFilled = input === undefined || typeof input === 'object';
   if (isObject(output) && isObject(input)) {
-    isFilled = !Array.isArray(output) && !isRecord(output);
+    isFilled = !Array.isArray(output) && !isPlainJsonObject(output);
     differs = isConverted = keepsType = false;
     for (const name in output) {
       const member = noteParseOrigin(memberOf(output, name), memberOf(input, name), depth + 1);

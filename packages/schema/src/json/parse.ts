@@ -2,25 +2,34 @@ import { exactJsonText } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import { canonicalJsonKey } from '../key-form.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
-import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
-import { compile } from './compile.ts';
+import type {
+  SchemaFinding,
+  SchemaParseOptions,
+  SchemaPayload,
+  Schema,
+  SchemaSource,
+} from '../schema.ts';
+import { compileJsonSchema } from './compile.ts';
 import { reachable } from './derived/closed-form.ts';
-import { notesOf } from './derived/notes.ts';
+import { jsonSchemaNotesOf } from './derived/notes.ts';
 import { compareVersions } from './derived/versions.ts';
-import { titleOf } from './node.ts';
+import { jsonSchemaTitle } from './node.ts';
 import type { SchemaNode } from './node.ts';
-import { compilePattern } from './pattern.ts';
-import { decode, payloadOfText } from './payload.ts';
-import { isSurelyValid } from './scan.ts';
-import { check } from './validate.ts';
-import { warnings } from './warnings.ts';
+import { compileJsonSchemaPattern } from './pattern.ts';
+import { decodeJsonPayload, payloadOfText } from './payload.ts';
+import { passesFastJsonSchemaScan } from './scan.ts';
+import { findJsonSchemaProblem } from './validate.ts';
+import { jsonSchemaEvolutionWarnings } from './warnings.ts';
 
 const COMPUTED =
   "the topic's definition has a computed default, so each reader would get another value; give the field, or send with the definition";
 
 /** Parses a JSON Schema. Throws a `SchemaError` if it is invalid. */
-export function parseJsonSchema(source: SchemaSource, options?: ParseOptions): Schema {
-  const { root, json } = compile(source, { ...options, compilePattern });
+export function parseJsonSchema(source: SchemaSource, options?: SchemaParseOptions): Schema {
+  const { root, json } = compileJsonSchema(source, {
+    ...options,
+    compilePattern: compileJsonSchemaPattern,
+  });
   return new JsonSchema(
     root,
     json,
@@ -30,9 +39,9 @@ export function parseJsonSchema(source: SchemaSource, options?: ParseOptions): S
 
 /** Compiles a stricter schema, in which properties with a default like `Date.now()` are required. */
 function withoutComputedDefaults(source: SchemaSource): SchemaNode {
-  const { root } = compile(source, { compilePattern });
+  const { root } = compileJsonSchema(source, { compilePattern: compileJsonSchemaPattern });
   for (const node of reachable([root])) {
-    const names = notesOf(node.raw, 'computed');
+    const names = jsonSchemaNotesOf(node.raw, 'computed');
     if (names.length > 0) node.required = [...new Set([...node.required, ...names])];
   }
   return root;
@@ -58,49 +67,51 @@ class JsonSchema implements Schema {
   }
 
   recordName(): string | undefined {
-    return titleOf(this.#root);
+    return jsonSchemaTitle(this.#root);
   }
 
-  incompatibilities(writer: Schema): Finding[] {
+  incompatibilities(writer: Schema): SchemaFinding[] {
     return compareVersions(this.#root, this.#rootOf(writer));
   }
 
-  warnings(writer: Schema): Finding[] {
-    return warnings(this.#root, this.#rootOf(writer));
+  warnings(writer: Schema): SchemaFinding[] {
+    return jsonSchemaEvolutionWarnings(this.#root, this.#rootOf(writer));
   }
 
-  check(payload: Payload): Finding | undefined {
-    if (isSurelyValid(this.#root, payload.bytes)) return undefined;
+  check(payload: SchemaPayload): SchemaFinding | undefined {
+    if (passesFastJsonSchemaScan(this.#root, payload.bytes)) return undefined;
     try {
-      return check(this.#root, decode(payload).value);
+      return findJsonSchemaProblem(this.#root, decodeJsonPayload(payload).value);
     } catch (error) {
       if (error instanceof PayloadError) return error.finding;
       throw error;
     }
   }
 
-  checkRead(payload: Payload): Finding | undefined {
+  checkRead(payload: SchemaPayload): SchemaFinding | undefined {
     return this.check(payload);
   }
 
   /** Returns the payload on one line, without validating it against the schema. */
-  toJson(payload: Payload): string {
-    return oneLine(decode(payload).text);
+  toJson(payload: SchemaPayload): string {
+    return oneLine(decodeJsonPayload(payload).text);
   }
 
-  fromJson(json: string): Payload {
+  fromJson(json: string): SchemaPayload {
     // Write lone surrogates as \uXXXX escapes, because encoding them as UTF-8 would corrupt them.
     const text = json
       .replace(/^\uFEFF/, '')
       .replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
     const finding = this.check(payloadOfText(text));
     if (finding) throw new PayloadError(finding);
-    const lacking = this.#complete && check(this.#complete, decode(payloadOfText(text)).value);
+    const lacking =
+      this.#complete &&
+      findJsonSchemaProblem(this.#complete, decodeJsonPayload(payloadOfText(text)).value);
     if (lacking) throw new PayloadError({ ...lacking, message: `${lacking.message}: ${COMPUTED}` });
     return payloadOfText(oneLine(text));
   }
 
-  canonicalKey(payload: Payload): Payload {
+  canonicalKey(payload: SchemaPayload): SchemaPayload {
     return canonicalJsonKey(this.#root, payload);
   }
 

@@ -6,8 +6,8 @@
 import { RegExpParser, RegExpSyntaxError } from '@eslint-community/regexpp';
 import type { AST } from '@eslint-community/regexpp';
 import { defined } from '@relevo/base/assert';
-import { DEPTH_MAX } from '../limits.ts';
-import type { WorkBudget } from './budget.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
+import type { SchemaWorkBudget } from './budget.ts';
 import type { Matcher } from './node.ts';
 
 const PATTERN_LENGTH_MAX = 10_000;
@@ -17,7 +17,7 @@ const cache = new Map<string, Automaton>();
 let cacheBytes = 0;
 
 /** Throws a `SyntaxError` if the pattern is invalid or not supported. */
-export function compilePattern(source: string, parsing: WorkBudget): Matcher {
+export function compileJsonSchemaPattern(source: string, parsing: SchemaWorkBudget): Matcher {
   // A cached regex uses up as much of the work limit as compiling it would. Otherwise a schema
   // could be accepted or rejected depending on what is in the cache.
   const cached = cache.get(source);
@@ -26,7 +26,7 @@ export function compilePattern(source: string, parsing: WorkBudget): Matcher {
   return (text, budget) => (cache.get(source) ?? build(source, budget)).matches(text, 0, budget);
 }
 
-function build(source: string, budget: WorkBudget): Automaton {
+function build(source: string, budget: SchemaWorkBudget): Automaton {
   if (source.length > PATTERN_LENGTH_MAX)
     throw new SyntaxError(`it is longer than ${PATTERN_LENGTH_MAX} characters`);
   const before = budget.spent;
@@ -60,7 +60,7 @@ function allocate(bytes: number): void {
 }
 
 type CharacterTest = (code: number) => boolean;
-type Assertion = (text: string, at: number, budget: WorkBudget) => boolean;
+type Assertion = (text: string, at: number, budget: SchemaWorkBudget) => boolean;
 
 /** A node of a regex's NFA. It consumes a character, tests an assertion such as `^`, or just branches. */
 interface Instruction {
@@ -106,7 +106,7 @@ class Automaton {
     tree: AST.Pattern | AST.LookaroundAssertion,
     unicode: boolean,
     depth: number,
-    budget: WorkBudget,
+    budget: SchemaWorkBudget,
   ) {
     this.#unicode = unicode;
     this.#nested = tree.type === 'Assertion';
@@ -117,7 +117,7 @@ class Automaton {
     this.#states = [{ instructions: [first], next: [] }];
   }
 
-  matches(text: string, from: number, budget: WorkBudget): boolean {
+  matches(text: string, from: number, budget: SchemaWorkBudget): boolean {
     const direction = this.#backward ? -1 : 1;
     let state = START;
     let at = from;
@@ -141,7 +141,13 @@ class Automaton {
     return this.#states[state]?.next[code - ASCII_SIZE] ?? 0;
   }
 
-  #advance(state: number, code: number, text: string, at: number, budget: WorkBudget): number {
+  #advance(
+    state: number,
+    code: number,
+    text: string,
+    at: number,
+    budget: SchemaWorkBudget,
+  ): number {
     const reached = new Set(defined(this.#states[state], 'the state').instructions);
     const after = new Set<Instruction>();
     let [matched, cacheable] = [false, true];
@@ -163,7 +169,7 @@ class Automaton {
     return successor;
   }
 
-  #remember(state: number, code: number, successor: number, budget: WorkBudget): void {
+  #remember(state: number, code: number, successor: number, budget: SchemaWorkBudget): void {
     if (code >= ASCII_SIZE) {
       const { next } = defined(this.#states[state], 'the state');
       const slots = Math.max(8, Math.min(1024, code - ASCII_SIZE - 1 - next.length));
@@ -182,7 +188,7 @@ class Automaton {
     this.#table[cellOf(state, code)] = successor;
   }
 
-  #state(instructions: Instruction[], budget: WorkBudget): number {
+  #state(instructions: Instruction[], budget: SchemaWorkBudget): number {
     const key = instructions.map(({ id }) => id).join();
     let state = this.#stateIndexes.get(key);
     if (state === undefined) {
@@ -203,9 +209,9 @@ class Automaton {
     list: AST.Alternative[],
     next: Instruction,
     depth: number,
-    budget: WorkBudget,
+    budget: SchemaWorkBudget,
   ): Instruction {
-    if (depth > DEPTH_MAX) throw new SyntaxError('its groups are nested too deeply');
+    if (depth > SCHEMA_NESTING_DEPTH_MAX) throw new SyntaxError('its groups are nested too deeply');
     budget.spend(10 * list.length);
     const prepend = (rest: Instruction, element: AST.Element): Instruction =>
       this.#element(element, rest, depth + 1, budget);
@@ -216,7 +222,12 @@ class Automaton {
     );
   }
 
-  #element(tree: AST.Element, next: Instruction, depth: number, budget: WorkBudget): Instruction {
+  #element(
+    tree: AST.Element,
+    next: Instruction,
+    depth: number,
+    budget: SchemaWorkBudget,
+  ): Instruction {
     const steps = tree.type === 'CharacterClass' ? 1 + tree.elements.length : 1;
     budget.spend(30 + 4 * steps);
     switch (tree.type) {
@@ -239,7 +250,7 @@ class Automaton {
     }
   }
 
-  #assertion(tree: AST.Assertion, depth: number, building: WorkBudget): Assertion {
+  #assertion(tree: AST.Assertion, depth: number, building: SchemaWorkBudget): Assertion {
     if ('alternatives' in tree) {
       const inner = new Automaton(tree, this.#unicode, depth, building);
       return (text, at, budget) => inner.matches(text, at, budget) !== tree.negate;

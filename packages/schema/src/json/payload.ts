@@ -1,17 +1,28 @@
 /** Turns payloads into JSON values and back, without changing a value on the way. */
 import { Buffer } from 'node:buffer';
-import { ExactNumber, decimalOf, isJsonObject, parseExactJson, setOwn } from '../exact-json.ts';
+import {
+  ExactNumber,
+  decimalOf,
+  isJsonObject,
+  parseExactJson,
+  setOwnProperty,
+} from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';
+import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
-import type { Finding, Payload } from '../schema.ts';
-import { pathText } from './node.ts';
+import type { SchemaFinding, SchemaPayload } from '../schema.ts';
+import { jsonPathText } from './node.ts';
 import type { SchemaNode } from './node.ts';
-import { check, findingOf, inside, violation } from './validate.ts';
-import type { Violation } from './validate.ts';
+import {
+  findJsonSchemaProblem,
+  findingOf,
+  nestViolationUnder,
+  jsonSchemaViolation,
+} from './validate.ts';
+import type { JsonSchemaViolation } from './validate.ts';
 
 /** The maximum total number of scalars, arrays, objects and property names in one JSON document. */
-export const VALUES_MAX = 250_000;
+export const JSON_DOCUMENT_VALUES_MAX = 250_000;
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /** Matches numbers in JSON text that `JSON.parse` might round. It can also match inside strings. */
 const LONG_NUMBER = /[:,[][ \t\r\n]*-?([\d.]{16}[\d.eE+-]*|[\d.]{1,15}[eE][\d+-]+)/g;
@@ -23,12 +34,19 @@ const TINY_NUMBER = /\d[eE]-\d\d\d+[\s,\]}]/;
 const invalid = (message: string, cause?: unknown): PayloadError =>
   new PayloadError({ path: '', message }, { cause });
 
-export const payloadOfText = (text: string): Payload => ({ bytes: Buffer.from(text), message: [] });
+export const payloadOfText = (text: string): SchemaPayload => ({
+  bytes: Buffer.from(text),
+  message: [],
+});
 
 /** Parses a JSON payload, or throws a `PayloadError`. `exact` says whether the value may hold an `ExactNumber`. */
-export function decode({ bytes }: Payload): { text: string; value: Json; exact: boolean } {
-  if (bytes.length > PAYLOAD_BYTES_MAX)
-    throw invalid(`the payload has more than ${PAYLOAD_BYTES_MAX} bytes`);
+export function decodeJsonPayload({ bytes }: SchemaPayload): {
+  text: string;
+  value: Json;
+  exact: boolean;
+} {
+  if (bytes.length > SCHEMA_PAYLOAD_BYTES_MAX)
+    throw invalid(`the payload has more than ${SCHEMA_PAYLOAD_BYTES_MAX} bytes`);
   let text: string;
   try {
     text = utf8.decode(bytes);
@@ -40,7 +58,11 @@ export function decode({ bytes }: Payload): { text: string; value: Json; exact: 
   const value = parseNatively(text);
   if (value !== undefined) return { text, value, exact: false };
   try {
-    return { text, value: parseExactJson(text, DEPTH_MAX, VALUES_MAX), exact: true };
+    return {
+      text,
+      value: parseExactJson(text, SCHEMA_NESTING_DEPTH_MAX, JSON_DOCUMENT_VALUES_MAX),
+      exact: true,
+    };
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
     throw invalid(`invalid JSON: ${error.message}`);
@@ -49,7 +71,7 @@ export function decode({ bytes }: Payload): { text: string; value: Json; exact: 
 
 /** Tries `JSON.parse`, which is several times faster. Returns undefined if the exact parser is needed. */
 function parseNatively(text: string): Json | undefined {
-  if (text.length > VALUES_MAX) return undefined;
+  if (text.length > JSON_DOCUMENT_VALUES_MAX) return undefined;
   LONG_NUMBER.lastIndex = 0;
   const suspect = MANY_DIGITS.test(text) || TINY_NUMBER.test(text);
   for (let match; suspect && (match = LONG_NUMBER.exec(text));) {
@@ -58,7 +80,9 @@ function parseNatively(text: string): Json | undefined {
   }
   try {
     const value = JSON.parse(text) as Json;
-    return typeof value === 'number' || isTooDeepOrLarge(value, DEPTH_MAX) ? undefined : value;
+    return typeof value === 'number' || isTooDeepOrLarge(value, SCHEMA_NESTING_DEPTH_MAX)
+      ? undefined
+      : value;
   } catch {
     // The caller falls back to `parseExactJson`, whose error has a position and leaks no user data.
     return undefined;
@@ -78,17 +102,17 @@ function isTooDeepOrLarge(value: Json, levels: number): boolean {
 }
 
 /** Copies a value with each `ExactNumber` as a double. Rounds fractions, but throws if an integer loses digits. */
-export function withDoubles(value: Json, path: (string | number)[] = []): unknown {
+export function exactNumbersToDoubles(value: Json, path: (string | number)[] = []): unknown {
   const inner = (item: Json, step: string | number): unknown => {
     path.push(step);
-    const copy = withDoubles(item, path);
+    const copy = exactNumbersToDoubles(item, path);
     path.pop();
     return copy;
   };
   if (Array.isArray(value)) return value.map(inner);
   if (isJsonObject(value)) {
     const copy = {};
-    for (const [name, item] of Object.entries(value)) setOwn(copy, name, inner(item, name));
+    for (const [name, item] of Object.entries(value)) setOwnProperty(copy, name, inner(item, name));
     return copy;
   }
   if (!(value instanceof ExactNumber)) return value;
@@ -99,28 +123,32 @@ export function withDoubles(value: Json, path: (string | number)[] = []): unknow
   )
     return number;
   throw new PayloadError({
-    path: pathText(path),
+    path: jsonPathText(path),
     message: 'has more digits than a JavaScript number holds; write it as a string',
   });
 }
 
 /** Validates a JavaScript value. Returns a problem if JSON cannot represent it, or if it violates the schema. */
-export function checkValue(root: SchemaNode, value: unknown): Finding | undefined {
+export function checkJsonValue(root: SchemaNode, value: unknown): SchemaFinding | undefined {
   const found = validateJson(value);
-  return found ? findingOf(found) : check(root, value as Json);
+  return found ? findingOf(found) : findJsonSchemaProblem(root, value as Json);
 }
 
 export const isJsonValue = (value: unknown): boolean => validateJson(value) === undefined;
 
-export const isRecord = (value: unknown): value is Record<string, unknown> =>
+export const isPlainJsonObject = (value: unknown): value is Record<string, unknown> =>
   isJsonObject(value) &&
   Object.prototype.toString.call(value) === '[object Object]' &&
   typeof value['toJSON'] !== 'function';
 
 /** Finds a value that JSON cannot represent, such as NaN or a Date, or that exceeds the size or depth limit. */
-function validateJson(value: unknown, depth = 0, count = { values: 0 }): Violation | undefined {
-  if (++count.values > VALUES_MAX)
-    return violation(`there are more than ${VALUES_MAX} values and names`);
+function validateJson(
+  value: unknown,
+  depth = 0,
+  count = { values: 0 },
+): JsonSchemaViolation | undefined {
+  if (++count.values > JSON_DOCUMENT_VALUES_MAX)
+    return jsonSchemaViolation(`there are more than ${JSON_DOCUMENT_VALUES_MAX} values and names`);
   if (
     typeof value === 'string' ||
     typeof value === 'boolean' ||
@@ -128,25 +156,26 @@ function validateJson(value: unknown, depth = 0, count = { values: 0 }): Violati
     Number.isFinite(value)
   )
     return undefined;
-  if (depth >= DEPTH_MAX) return violation(`the nesting is deeper than ${DEPTH_MAX} levels`);
-  if (!Array.isArray(value) && !isRecord(value)) {
+  if (depth >= SCHEMA_NESTING_DEPTH_MAX)
+    return jsonSchemaViolation(`the nesting is deeper than ${SCHEMA_NESTING_DEPTH_MAX} levels`);
+  if (!Array.isArray(value) && !isPlainJsonObject(value)) {
     const kind =
       typeof value === 'number' ? value : Object.prototype.toString.call(value).slice(8, -1);
-    return violation(`JSON cannot hold this ${kind}; convert it to plain data`);
+    return jsonSchemaViolation(`JSON cannot hold this ${kind}; convert it to plain data`);
   }
-  if (isRecord(value) && Object.keys(Object.getPrototypeOf(value) ?? {}).length > 0)
-    return violation('JSON cannot hold inherited properties; convert it to plain data');
+  if (isPlainJsonObject(value) && Object.keys(Object.getPrototypeOf(value) ?? {}).length > 0)
+    return jsonSchemaViolation('JSON cannot hold inherited properties; convert it to plain data');
   for (const [step, item] of Array.isArray(value) ? value.entries() : Object.entries(value)) {
     if (item === undefined && typeof step === 'string') continue;
     if (typeof step === 'string') count.values++;
     const found = validateJson(item, depth + 1, count);
-    if (found) return inside(step, found);
+    if (found) return nestViolationUnder(step, found);
   }
   return undefined;
 }
 
-export function encode(value: unknown): Payload {
+export function encodeJsonPayload(value: unknown): SchemaPayload {
   const payload = payloadOfText(JSON.stringify(value));
-  if (payload.bytes.length <= PAYLOAD_BYTES_MAX) return payload;
-  throw invalid(`the payload has more than ${PAYLOAD_BYTES_MAX} bytes`);
+  if (payload.bytes.length <= SCHEMA_PAYLOAD_BYTES_MAX) return payload;
+  throw invalid(`the payload has more than ${SCHEMA_PAYLOAD_BYTES_MAX} bytes`);
 }

@@ -1,13 +1,24 @@
 /** Adapts a value written with another schema version: strips unknown properties, and fills in defaults. */
-import { isJsonObject, setOwn } from '../exact-json.ts';
+import { isJsonObject, setOwnProperty } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
-import { WorkBudget } from './budget.ts';
-import { notesOf } from './derived/notes.ts';
-import { NEVER, conjunctsOf, keyOf, namesOf, own, propertySchemas } from './node.ts';
+import { SchemaWorkBudget } from './budget.ts';
+import { jsonSchemaNotesOf } from './derived/notes.ts';
+import {
+  NEVER,
+  expandAllOfAndRefs,
+  jsonEqualityKey,
+  definedPropertyNames,
+  ownJsonProperty,
+  propertySchemas,
+} from './node.ts';
 import type { SchemaNode } from './node.ts';
-import { isRecord } from './payload.ts';
-import { mayMatch, tooComplex, validate } from './validate.ts';
+import { isPlainJsonObject } from './payload.ts';
+import {
+  mayMatchUnionBranch,
+  budgetErrorToFinding,
+  validateAgainstSchemaNode,
+} from './validate.ts';
 
 /** Strips the properties that `additionalProperties: false` forbids. It does not validate the result. */
 export function stripForbiddenProperties(
@@ -16,13 +27,18 @@ export function stripForbiddenProperties(
   { defaults }: { readonly defaults: boolean },
 ): Json {
   try {
-    return projected(root, value, defaults, new WorkBudget());
+    return projected(root, value, defaults, new SchemaWorkBudget());
   } catch (error) {
-    throw new PayloadError(tooComplex(error));
+    throw new PayloadError(budgetErrorToFinding(error));
   }
 }
 
-function projected(node: SchemaNode, value: Json, defaults: boolean, budget: WorkBudget): Json {
+function projected(
+  node: SchemaNode,
+  value: Json,
+  defaults: boolean,
+  budget: SchemaWorkBudget,
+): Json {
   budget.spend(1);
   if (typeof value !== 'object' || value === null) return value;
   const into = (item: Json, schema: SchemaNode | undefined): Json =>
@@ -31,27 +47,30 @@ function projected(node: SchemaNode, value: Json, defaults: boolean, budget: Wor
   let result = node.allOf.reduce(into, value);
   for (const { branches } of node.unions) {
     const given = result;
-    const possible = branches.filter((branch) => mayMatch(branch, given, budget));
+    const possible = branches.filter((branch) => mayMatchUnionBranch(branch, given, budget));
     const chosen = possible.length === 1 ? possible[0] : bestBranch(possible, given, budget);
     result = into(given, chosen);
   }
   if (node.condition)
-    result = into(result, node.condition[validate(node.condition[0], result, budget) ? 2 : 1]);
+    result = into(
+      result,
+      node.condition[validateAgainstSchemaNode(node.condition[0], result, budget) ? 2 : 1],
+    );
   if (Array.isArray(result)) {
     budget.spend(result.length);
     result = result.map((item, index) => into(item, node.prefixItems[index] ?? node.items));
-  } else if (isJsonObject(result) && isRecord(result)) {
+  } else if (isJsonObject(result) && isPlainJsonObject(result)) {
     const kept: JsonObject = {};
-    for (const name of namesOf(result, budget)) {
+    for (const name of definedPropertyNames(result, budget)) {
       const schemas = propertySchemas(node, name, budget);
       if (schemas[0] === NEVER && !node.properties.has(name)) continue;
       if (node.unevaluatedProperties === NEVER && !mayEvaluate(node, name, budget)) continue;
-      setOwn(kept, name, schemas.reduce(into, result[name] ?? null));
+      setOwnProperty(kept, name, schemas.reduce(into, result[name] ?? null));
     }
     if (defaults) fillDefaults(node, kept, budget);
     else
-      for (const name of notesOf(node.raw, 'undefined'))
-        if (!Object.hasOwn(kept, name)) setOwn(kept, name, undefined);
+      for (const name of jsonSchemaNotesOf(node.raw, 'undefined'))
+        if (!Object.hasOwn(kept, name)) setOwnProperty(kept, name, undefined);
     result = kept;
   }
   budget.leave(1);
@@ -62,28 +81,33 @@ function projected(node: SchemaNode, value: Json, defaults: boolean, budget: Wor
 function bestBranch(
   branches: readonly SchemaNode[],
   value: Json,
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
 ): SchemaNode | undefined {
-  let best = branches.find((branch) => !validate(branch, value, budget));
+  let best = branches.find((branch) => !validateAgainstSchemaNode(branch, value, budget));
   let most = 0;
   for (const branch of best ? [] : branches) {
     const kept = projected(branch, value, false, budget);
-    const size = validate(branch, kept, budget) ? 0 : keyOf(kept, budget).length;
+    const size = validateAgainstSchemaNode(branch, kept, budget)
+      ? 0
+      : jsonEqualityKey(kept, budget).length;
     if (size > most) [best, most] = [branch, size];
   }
   return best;
 }
 
-const mayEvaluate = (node: SchemaNode, name: string, budget: WorkBudget): boolean =>
+const mayEvaluate = (node: SchemaNode, name: string, budget: SchemaWorkBudget): boolean =>
   propertySchemas(node, name, budget).length > 0 ||
   (node.unevaluatedProperties ?? NEVER) !== NEVER ||
   node.inPlace.some((each) => mayEvaluate(each, name, budget));
 
-function fillDefaults(node: SchemaNode, object: JsonObject, budget: WorkBudget): void {
+function fillDefaults(node: SchemaNode, object: JsonObject, budget: SchemaWorkBudget): void {
   for (const [name, schema] of node.properties) {
-    if (own(object, name) !== undefined) continue;
-    const value = conjunctsOf([schema], budget).find(({ raw }) => 'default' in raw)?.raw['default'];
+    if (ownJsonProperty(object, name) !== undefined) continue;
+    const value = expandAllOfAndRefs([schema], budget).find(({ raw }) => 'default' in raw)?.raw[
+      'default'
+    ];
     // JSON Schema allows a default that is itself invalid, such as null for a string.
-    if (value !== undefined && !validate(schema, value, budget)) setOwn(object, name, value);
+    if (value !== undefined && !validateAgainstSchemaNode(schema, value, budget))
+      setOwnProperty(object, name, value);
   }
 }

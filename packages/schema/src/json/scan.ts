@@ -5,12 +5,12 @@
  */
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { Json } from '../exact-json.ts';
-import { DEPTH_MAX } from '../limits.ts';
-import { WorkBudget, BudgetError } from './budget.ts';
-import { ANY, TYPES } from './node.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
+import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
+import { ANY_JSON_SCHEMA, JSON_TYPE_BITS } from './node.ts';
 import type { SchemaNode } from './node.ts';
-import { VALUES_MAX } from './payload.ts';
-import { validate } from './validate.ts';
+import { JSON_DOCUMENT_VALUES_MAX } from './payload.ts';
+import { validateAgainstSchemaNode } from './validate.ts';
 
 const STEPS_MAX = 500_000;
 /** The most required properties that the fast path handles, because it tracks them as the bits of one integer. */
@@ -38,19 +38,19 @@ interface Properties extends Pick<Property, 'next'> {
 
 const tables = new WeakMap<SchemaNode, Properties>();
 
-export function isSurelyValid(root: SchemaNode, bytes: Uint8Array): boolean {
-  if (bytes.length > VALUES_MAX || !isUtf8(bytes)) return false;
+export function passesFastJsonSchemaScan(root: SchemaNode, bytes: Uint8Array): boolean {
+  if (bytes.length > JSON_DOCUMENT_VALUES_MAX || !isUtf8(bytes)) return false;
   try {
     return new Scanner(bytes).document(root);
   } catch (error) {
-    if (error instanceof BudgetError || error instanceof SyntaxError) return false;
+    if (error instanceof SchemaWorkBudgetError || error instanceof SyntaxError) return false;
     throw error;
   }
 }
 
 class Scanner {
   readonly #bytes: Buffer;
-  readonly #budget = new WorkBudget(STEPS_MAX);
+  readonly #budget = new SchemaWorkBudget(STEPS_MAX);
   #at = 0;
 
   constructor({ buffer, byteOffset, length }: Uint8Array) {
@@ -70,18 +70,18 @@ class Scanner {
       const text = this.#string(isBuilt);
       return isBuilt
         ? this.#fits(node, text)
-        : text !== undefined && (node.types & TYPES.string) > 0;
+        : text !== undefined && (node.types & JSON_TYPE_BITS.string) > 0;
     }
     if (first !== OPEN_ARRAY && first !== OPEN_OBJECT) return this.#fits(node, this.#scalar());
-    if (depth >= DEPTH_MAX) return false;
+    if (depth >= SCHEMA_NESTING_DEPTH_MAX) return false;
     if (!isPlain || !isWalkable(node))
-      return this.#value(ANY, depth) && this.#fits(node, this.#parsedFrom(start));
+      return this.#value(ANY_JSON_SCHEMA, depth) && this.#fits(node, this.#parsedFrom(start));
     this.#at++;
     if (first === OPEN_OBJECT)
-      return (node.types & TYPES.object) > 0 && this.#object(node, depth + 1);
-    if ((node.types & TYPES.array) === 0) return false;
+      return (node.types & JSON_TYPE_BITS.object) > 0 && this.#object(node, depth + 1);
+    if ((node.types & JSON_TYPE_BITS.array) === 0) return false;
     if (this.#take(CLOSE_ARRAY)) return true;
-    do if (!this.#value(node.items ?? ANY, depth + 1)) return false;
+    do if (!this.#value(node.items ?? ANY_JSON_SCHEMA, depth + 1)) return false;
     while (this.#take(COMMA));
     return this.#take(CLOSE_ARRAY);
   }
@@ -106,7 +106,7 @@ class Scanner {
       }
       if (
         !this.#take(COLON) ||
-        !this.#value(property?.node ?? node.additionalProperties ?? ANY, depth)
+        !this.#value(property?.node ?? node.additionalProperties ?? ANY_JSON_SCHEMA, depth)
       )
         return false;
     } while (this.#take(COMMA));
@@ -160,7 +160,9 @@ class Scanner {
   }
 
   #fits(node: SchemaNode, value: Json | undefined): boolean {
-    return value !== undefined && validate(node, value, this.#budget) === undefined;
+    return (
+      value !== undefined && validateAgainstSchemaNode(node, value, this.#budget) === undefined
+    );
   }
 
   #parsedFrom(start: number): Json {

@@ -5,7 +5,9 @@ export interface StandardSchema<In = unknown, Out = In> {
   readonly '~standard': {
     readonly vendor: string;
     readonly types?: { readonly input: In; readonly output: Out } | undefined;
-    readonly validate: (value: unknown) => Result<Out> | Promise<Result<Out>>;
+    readonly validate: (
+      value: unknown,
+    ) => StandardSchemaResult<Out> | Promise<StandardSchemaResult<Out>>;
     readonly jsonSchema: {
       readonly input: (options: {
         readonly target: 'draft-07';
@@ -15,10 +17,10 @@ export interface StandardSchema<In = unknown, Out = In> {
   };
 }
 
-export type Result<T> =
+export type StandardSchemaResult<T> =
   | { readonly value: T; readonly issues?: undefined }
-  | { readonly issues: readonly Issue[] };
-export interface Issue {
+  | { readonly issues: readonly StandardSchemaIssue[] };
+export interface StandardSchemaIssue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }

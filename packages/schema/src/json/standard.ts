@@ -6,29 +6,49 @@
  */
 import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
-import type { Finding, Payload } from '../schema.ts';
+import type { SchemaFinding, SchemaPayload } from '../schema.ts';
 import type { TypedSchema } from '../typed-schema.ts';
 import { jsonToWrite, mergeParsedFields } from './as-sent.ts';
 import { unionBranchGuard, droppedFieldsWarner } from './branches.ts';
 import { deriveJsonSchema } from './derive.ts';
-import { ASYNC, UNDECLARED_PROPERTY_ADVICE } from './derived/refusals.ts';
-import { findConvertedField, undoTransforms } from './forwarding.ts';
-import { pathText, titleOf } from './node.ts';
+import { ASYNC_SCHEMA_MESSAGE, UNDECLARED_PROPERTY_ADVICE } from './derived/refusals.ts';
+import { findSchemaTransformedField, undoSchemaTransforms } from './forwarding.ts';
+import { jsonPathText, jsonSchemaTitle } from './node.ts';
 import type { SchemaNode } from './node.ts';
-import { arkPart } from './parts/arktype.ts';
+import { arkTypeSubschema } from './parts/arktype.ts';
 import type { ArkNode } from './parts/arktype.ts';
-import { INVALID, Part, asJson, attempt, refusal } from './parts/part.ts';
+import {
+  REJECTED_BY_SUBSCHEMA,
+  LibrarySubschema,
+  jsonRoundTrip,
+  tryConvertValue,
+  payloadErrorAtPath,
+} from './parts/part.ts';
 import type { Path } from './parts/part.ts';
-import { valibotPart } from './parts/valibot.ts';
-import { zodPart } from './parts/zod.ts';
+import { valibotSubschema } from './parts/valibot.ts';
+import { zodSubschema } from './parts/zod.ts';
 import type { ZodNode } from './parts/zod.ts';
-import { checkValue, decode, encode, isJsonValue, withDoubles } from './payload.ts';
+import {
+  checkJsonValue,
+  decodeJsonPayload,
+  encodeJsonPayload,
+  isJsonValue,
+  exactNumbersToDoubles,
+} from './payload.ts';
 import { stripForbiddenProperties } from './project.ts';
 import { hasParseOrigins, noteParseOrigin } from './parse-origins.ts';
 import { isDeepEqual } from './deep-equal.ts';
-import type { Issue, Result, StandardSchema } from './standard-schema.ts';
-import { applyIdempotentTransforms, findComputedDefault, withDefaults } from './stored-form.ts';
-import { NOT_ALLOWED } from './validate.ts';
+import type {
+  StandardSchemaIssue,
+  StandardSchemaResult,
+  StandardSchema,
+} from './standard-schema.ts';
+import {
+  applyIdempotentTransforms,
+  findComputedDefault,
+  withSchemaDefaults,
+} from './stored-form.ts';
+import { NOT_ALLOWED_BY_SCHEMA_MESSAGE } from './validate.ts';
 
 export type { StandardSchema };
 
@@ -42,7 +62,7 @@ const READERS_DEFAULT =
 /** Adapts a zod, Valibot or ArkType schema for a topic. Throws a `SchemaError` if JSON Schema cannot express it. */
 export function standardSchema<In, Out>(
   schema: StandardSchema<In, Out>,
-  warn?: (finding: Finding) => void,
+  warn?: (finding: SchemaFinding) => void,
 ): TypedSchema<In, Out> {
   const { text, root, known } = deriveJsonSchema(schema);
   const pruned = (node: SchemaNode, value: unknown): Json =>
@@ -53,20 +73,20 @@ export function standardSchema<In, Out>(
     throw new PayloadError(findingOf(result.issues), { cause: result.issues });
   };
   const parts = partsOf(schema);
-  const whole = parts ?? new Part({ run: parse, shape: () => ({ kind: 'leaf' }) });
+  const whole = parts ?? new LibrarySubschema({ run: parse, shape: () => ({ kind: 'leaf' }) });
   const inputs = new Set<string>();
   let computed: Path | undefined;
   const onUnstored = (path: Path): void =>
-    warn?.({ path: pathText(path), message: UNSTORED_DEFAULT });
+    warn?.({ path: jsonPathText(path), message: UNSTORED_DEFAULT });
   /** Whether the candidate JSON `form` is valid, needs no further defaults, and parses to `output`. */
   const isFaithful = (form: unknown, output: unknown): boolean =>
-    form !== INVALID &&
-    !checkValue(root, form) &&
+    form !== REJECTED_BY_SUBSCHEMA &&
+    !checkJsonValue(root, form) &&
     isDeepEqual(whole.run(form), output) &&
-    attempt((each) => withDefaults(whole, each), form) === form;
+    tryConvertValue((each) => withSchemaDefaults(whole, each), form) === form;
   const defaulted = (given: unknown): unknown => {
     try {
-      return withDefaults(whole, given, { onUnstored });
+      return withSchemaDefaults(whole, given, { onUnstored });
     } catch (error) {
       // We could not fill in the defaults one field at a time. Instead, parse the whole value with
       // the user's schema, and copy the defaults from the result.
@@ -80,23 +100,27 @@ export function standardSchema<In, Out>(
   const completed = (stored: unknown, output: unknown): unknown => {
     for (const withStrings of [true, false]) {
       const full = mergeParsedFields(stored, output, withStrings);
-      const form = isDeepEqual(full, stored) ? stored : attempt(asJson, pruned(root, full));
-      if (isDeepEqual(form, stored) || checkValue(root, stored)) return stored;
+      const form = isDeepEqual(full, stored)
+        ? stored
+        : tryConvertValue(jsonRoundTrip, pruned(root, full));
+      if (isDeepEqual(form, stored) || checkJsonValue(root, stored)) return stored;
       if (isFaithful(form, output)) return form;
     }
-    return isDeepEqual(whole.run(stored), output) ? stored : INVALID;
+    return isDeepEqual(whole.run(stored), output) ? stored : REJECTED_BY_SUBSCHEMA;
   };
   const storedForm = (value: unknown): unknown => {
-    const given = hasParseOrigins(value) ? undoTransforms(whole, value, { kind: 'input' }) : value;
+    const given = hasParseOrigins(value)
+      ? undoSchemaTransforms(whole, value, { kind: 'input' })
+      : value;
     const input = defaulted(given);
     const output = parse(input);
     if (parts === undefined) return jsonToWrite(whole, root, input, output);
     if (isDeepEqual(input, output) && isJsonValue(input)) return input;
     const stored = applyIdempotentTransforms(whole, input, output);
-    if (stored === input && !checkValue(root, input)) return completed(input, output);
+    if (stored === input && !checkJsonValue(root, input)) return completed(input, output);
     // ArkType keeps undeclared properties, but the registered schema forbids them, so strip them.
-    const declared = checkValue(root, stored) ? pruned(root, stored) : stored;
-    if (declared !== stored && checkValue(root, declared)) return input;
+    const declared = checkJsonValue(root, stored) ? pruned(root, stored) : stored;
+    if (declared !== stored && checkJsonValue(root, declared)) return input;
     // `declared` is the user's `input` after transforms like `trim`, and without unknown
     // properties. It is safe to write if consumers parse it to the same result as `input`. We also
     // accept it if even `input` parses differently each time, as with a random fallback value.
@@ -104,46 +128,51 @@ export function standardSchema<In, Out>(
       isDeepEqual(whole.run(declared), output) || !isDeepEqual(whole.run(input), output);
     return completed(isSafe ? declared : input, output);
   };
-  const checked = (stored: unknown): Payload => {
-    if (stored === INVALID) throw refusal([], COMPUTED_DEFAULT);
-    const finding = checkValue(root, stored);
-    if (!finding) return encode(stored);
+  const checked = (stored: unknown): SchemaPayload => {
+    if (stored === REJECTED_BY_SUBSCHEMA) throw payloadErrorAtPath([], COMPUTED_DEFAULT);
+    const finding = checkJsonValue(root, stored);
+    if (!finding) return encodeJsonPayload(stored);
     const advice =
-      finding.message === NOT_ALLOWED && UNDECLARED_PROPERTY_ADVICE[schema['~standard'].vendor];
-    throw new PayloadError(advice ? { ...finding, message: `${NOT_ALLOWED}; ${advice}` } : finding);
+      finding.message === NOT_ALLOWED_BY_SCHEMA_MESSAGE &&
+      UNDECLARED_PROPERTY_ADVICE[schema['~standard'].vendor];
+    throw new PayloadError(
+      advice ? { ...finding, message: `${NOT_ALLOWED_BY_SCHEMA_MESSAGE}; ${advice}` } : finding,
+    );
   };
   return {
     schemaType: 'JSON',
     definition: { text, references: [] },
-    recordName: titleOf(root),
+    recordName: jsonSchemaTitle(root),
     encode: (value) => checked(storedForm(value)),
     encodeAsSent(key) {
-      const input = undoTransforms(whole, key, { kind: 'input' });
+      const input = undoSchemaTransforms(whole, key, { kind: 'input' });
       const stored = jsonToWrite(whole, root, input, parse(input));
-      return checkValue(root, stored) ? checked(storedForm(input)) : encode(stored);
+      return checkJsonValue(root, stored) ? checked(storedForm(input)) : encodeJsonPayload(stored);
     },
-    inputOf: (value, from) => undoTransforms(whole, value, { ...from, inputs }),
+    inputOf: (value, from) => undoSchemaTransforms(whole, value, { ...from, inputs }),
     conversionOf(value, payload) {
-      const stored = payload ? withDoubles(decode(payload).value) : value;
+      const stored = payload ? exactNumbersToDoubles(decodeJsonPayload(payload).value) : value;
       const output = whole.run(stored);
-      const found = findConvertedField(value, stored, output);
+      const found = findSchemaTransformedField(value, stored, output);
       // The schema changes a field. Check again after applying idempotent transforms such as
       // `trim`: running those twice is harmless, so they should not be reported.
-      return found && !payload ? findConvertedField(value, storedForm(value), output) : found;
+      return found && !payload
+        ? findSchemaTransformedField(value, storedForm(value), output)
+        : found;
     },
     reader(writer, onDropped) {
       const guard = writer
         ? unionBranchGuard(writer, text)
         : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
-        const { value, exact } = decode(payload);
+        const { value, exact } = decodeJsonPayload(payload);
         const kept = pruned(known, value);
         guard?.(value, known === root || !writer ? kept : pruned(root, value));
-        const input = exact ? withDoubles(kept) : kept;
+        const input = exact ? exactNumbersToDoubles(kept) : kept;
         const output = parse(input);
         if (noteParseOrigin(output, input)?.isFilled && warn && !computed) {
           computed = findComputedDefault(whole, input);
-          if (computed) warn({ path: pathText(computed), message: READERS_DEFAULT });
+          if (computed) warn({ path: jsonPathText(computed), message: READERS_DEFAULT });
         }
         return output;
       };
@@ -151,7 +180,7 @@ export function standardSchema<In, Out>(
   };
 }
 
-function run<Out>(schema: StandardSchema<unknown, Out>, value: unknown): Result<Out> {
+function run<Out>(schema: StandardSchema<unknown, Out>, value: unknown): StandardSchemaResult<Out> {
   try {
     const result = schema['~standard'].validate(value);
     if (!('then' in result)) return result;
@@ -163,23 +192,24 @@ function run<Out>(schema: StandardSchema<unknown, Out>, value: unknown): Result<
     if (!String(error).includes('Promise during synchronous'))
       return { issues: [{ message: `the schema threw ${String(error)}` }] };
   }
-  throw new SchemaError(ASYNC);
+  throw new SchemaError(ASYNC_SCHEMA_MESSAGE);
 }
 
-function findingOf([issue]: readonly Issue[]): Finding {
+function findingOf([issue]: readonly StandardSchemaIssue[]): SchemaFinding {
   const keys = Array.from(issue?.path ?? [], (step) =>
     typeof step === 'object' ? step.key : step,
   );
   return {
-    path: pathText(keys.map((key) => (typeof key === 'number' ? key : String(key)))),
+    path: jsonPathText(keys.map((key) => (typeof key === 'number' ? key : String(key)))),
     message: issue?.message ?? 'is invalid',
   };
 }
 
 /** Returns the structure of a zod, ArkType or Valibot schema, or undefined for another library. */
-function partsOf(schema: StandardSchema): Part | undefined {
+function partsOf(schema: StandardSchema): LibrarySubschema | undefined {
   const { vendor } = schema['~standard'];
-  if (vendor === 'zod' && '_zod' in schema) return zodPart(schema as unknown as ZodNode);
-  if (vendor === 'arktype' && 'kind' in schema) return arkPart(schema as unknown as ArkNode);
-  return vendor === 'valibot' ? valibotPart(schema) : undefined;
+  if (vendor === 'zod' && '_zod' in schema) return zodSubschema(schema as unknown as ZodNode);
+  if (vendor === 'arktype' && 'kind' in schema)
+    return arkTypeSubschema(schema as unknown as ArkNode);
+  return vendor === 'valibot' ? valibotSubschema(schema) : undefined;
 }

@@ -3,9 +3,14 @@
  * idempotent transforms such as `trim` applied. All other transforms are applied only by consumers.
  */
 import { types } from 'node:util';
-import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
-import type { Part, Path } from './parts/part.ts';
-import { isJsonValue, isRecord } from './payload.ts';
+import {
+  REJECTED_BY_SUBSCHEMA,
+  mapJsonMembers,
+  memberOf,
+  payloadErrorAtPath,
+} from './parts/part.ts';
+import type { LibrarySubschema, Path } from './parts/part.ts';
+import { isJsonValue, isPlainJsonObject } from './payload.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
 /** The pause between two test calls of a default function, so that one like `Date.now()` gives different values. */
@@ -13,17 +18,20 @@ const CLOCK_TICK_MS = 2;
 /** Matches dates from 2020 to 2089. A default in that range is assumed to be "today" rather than a constant. */
 const RECENT_DATE = /^20[2-8]\d-\d\d-\d\d/;
 /** For each subschema whose default has proved to be a constant, the last value parsed and its result. */
-const constants = new WeakMap<Part, { readonly input: unknown; readonly output: unknown }>();
+const constants = new WeakMap<
+  LibrarySubschema,
+  { readonly input: unknown; readonly output: unknown }
+>();
 
 interface Hooks {
   /** Called for each subschema whose value is null or undefined. */
-  readonly onAbsent?: (part: Part, value: unknown, path: Path) => void;
+  readonly onAbsent?: (part: LibrarySubschema, value: unknown, path: Path) => void;
   /** Called for each default that cannot be stored, because no input parses to it. */
   readonly onUnstored?: (path: Path) => void;
 }
 
 /** Finds a missing field whose default is computed: it is a recent date, or differs between two calls. */
-export function findComputedDefault(whole: Part, input: unknown): Path | undefined {
+export function findComputedDefault(whole: LibrarySubschema, input: unknown): Path | undefined {
   let found: Path | undefined;
   const onAbsent: Hooks['onAbsent'] = (part, value, path) => {
     const output = part.run(value);
@@ -32,7 +40,7 @@ export function findComputedDefault(whole: Part, input: unknown): Path | undefin
     if (isDate || (output !== value && !isConstant(part, value))) found ??= path;
   };
   try {
-    withDefaults(whole, input, { onAbsent });
+    withSchemaDefaults(whole, input, { onAbsent });
   } catch {
     // A default could not be written as JSON. End the search, and return what was found so far.
   }
@@ -40,8 +48,8 @@ export function findComputedDefault(whole: Part, input: unknown): Path | undefin
 }
 
 /** Fills in the defaults. Throws a `PayloadError` if one varies between calls and cannot be written as JSON. */
-export function withDefaults(
-  part: Part,
+export function withSchemaDefaults(
+  part: LibrarySubschema,
   value: unknown,
   hooks: Hooks = {},
   path: Path = [],
@@ -52,25 +60,25 @@ export function withDefaults(
     case 'leaf':
       return value;
     case 'container':
-      return mapMembers(shape, value, (inner, member, step) =>
+      return mapJsonMembers(shape, value, (inner, member, step) =>
         inner && inner.shape.kind !== 'leaf'
-          ? withDefaults(inner, member, hooks, [...path, step])
+          ? withSchemaDefaults(inner, member, hooks, [...path, step])
           : member,
       );
     case 'wrapper': {
       const { inner, intercepts, makeDefault, isOutput } = shape;
-      if (!intercepts?.(value)) return withDefaults(inner, value, hooks, path);
+      if (!intercepts?.(value)) return withSchemaDefaults(inner, value, hooks, path);
       const made = makeDefault?.();
       if (made === undefined) return value;
       const input = isOutput ? inner.inputFor(made) : made;
-      if (input !== INVALID) return withDefaults(inner, input, hooks, path);
+      if (input !== REJECTED_BY_SUBSCHEMA) return withSchemaDefaults(inner, input, hooks, path);
       hooks.onUnstored?.(path);
       return leftToReaders(part, value, path);
     }
     case 'union': {
       const options = shape.optionsFor(value);
       const option = chosen(options, value);
-      const filled = option ? withDefaults(option, value, hooks, path) : value;
+      const filled = option ? withSchemaDefaults(option, value, hooks, path) : value;
       if (filled === value || chosen(options, filled) === option) return filled;
       // With its defaults filled in, the value matches a different branch of the union. That is
       // acceptable only if both branches give the same result.
@@ -79,12 +87,15 @@ export function withDefaults(
         : leftToReaders(part, value, path);
     }
     case 'intersection':
-      return shape.sides.reduce((filled, side) => withDefaults(side, filled, hooks, path), value);
+      return shape.sides.reduce(
+        (filled, side) => withSchemaDefaults(side, filled, hooks, path),
+        value,
+      );
     case 'pipe': {
-      const filled = withDefaults(shape.inner, value, hooks, path);
+      const filled = withSchemaDefaults(shape.inner, value, hooks, path);
       if (shape.next === undefined) return filled;
       const passed = shape.inner.run(filled);
-      const wanted = withDefaults(shape.next, passed, hooks, path);
+      const wanted = withSchemaDefaults(shape.next, passed, hooks, path);
       if (Object.is(wanted, passed)) return filled;
       // This is a pipe of two schemas, and `wanted` is the second one's input with its defaults.
       // Find a value that the first schema parses to `wanted`. Try JSON text too, in case the first
@@ -99,19 +110,19 @@ export function withDefaults(
 
 /** Applies the schema's idempotent transforms, such as `trim`, to `value`. `output` is `part.run(value)`. */
 export function applyIdempotentTransforms(
-  part: Part,
+  part: LibrarySubschema,
   value: unknown,
   output: unknown,
   path: Path = [],
 ): unknown {
-  if (output === INVALID) return value;
+  if (output === REJECTED_BY_SUBSCHEMA) return value;
   const { shape } = part;
   switch (shape.kind) {
     case 'leaf':
       return settled(part, value, output);
     case 'container':
       // Include inherited properties, such as class getters, because the schema reads those too.
-      return mapMembers(shape, withInherited(value, shape.declared), (inner, member, step) => {
+      return mapJsonMembers(shape, withInherited(value, shape.declared), (inner, member, step) => {
         const result = memberOf(output, step);
         if (result === undefined && (inner === undefined || member === undefined)) return undefined;
         if (inner === undefined || inner.shape.kind === 'leaf')
@@ -145,37 +156,42 @@ export function applyIdempotentTransforms(
   }
 }
 
-const chosen = (options: readonly Part[], value: unknown): Part | undefined =>
-  options.length === 1 ? options[0] : options.find((option) => option.run(value) !== INVALID);
+const chosen = (
+  options: readonly LibrarySubschema[],
+  value: unknown,
+): LibrarySubschema | undefined =>
+  options.length === 1
+    ? options[0]
+    : options.find((option) => option.run(value) !== REJECTED_BY_SUBSCHEMA);
 
 /** Picks the JSON to write: the parsed `output` if the transform is idempotent, or else the original `value`. */
-function settled(part: Part, value: unknown, output: unknown): unknown {
+function settled(part: LibrarySubschema, value: unknown, output: unknown): unknown {
   if (!isJsonValue(value)) {
-    const input = output === undefined ? INVALID : part.inputFor(output);
-    return input === INVALID ? value : input;
+    const input = output === undefined ? REJECTED_BY_SUBSCHEMA : part.inputFor(output);
+    return input === REJECTED_BY_SUBSCHEMA ? value : input;
   }
   if (isDeepEqual(value, output) || !isJsonValue(output) || !isDeepEqual(part.run(output), output))
     return value;
   // Write the parsed value only if it lacks no defaults, which consumers might compute differently.
-  return withDefaults(part, output) === output ? output : value;
+  return withSchemaDefaults(part, output) === output ? output : value;
 }
 
 function withInherited(value: unknown, names: Path): unknown {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
-  if (isRecord(value) && Object.getPrototypeOf(value) === Object.prototype) return value;
+  if (isPlainJsonObject(value) && Object.getPrototypeOf(value) === Object.prototype) return value;
   const known = names.filter((name) => name in value);
   return { ...value, ...Object.fromEntries(known.map((name) => [name, Reflect.get(value, name)])) };
 }
 
 /** Parses `input` twice and compares the results, to tell a constant default from one like `Date.now()`. */
-function isConstant(part: Part, input: unknown): boolean {
+function isConstant(part: LibrarySubschema, input: unknown): boolean {
   const known = constants.get(part);
   const output = known && isDeepEqual(known.input, input) ? known.output : part.run(input);
   const isNew = known === undefined;
   if (isNew) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CLOCK_TICK_MS);
   if (!isDeepEqual(part.run(input), output)) return false;
   // Only a primitive input is remembered, because the caller could mutate an object.
-  constants.set(part, { input: Object(input) === input ? INVALID : input, output });
+  constants.set(part, { input: Object(input) === input ? REJECTED_BY_SUBSCHEMA : input, output });
   return true;
 }
 
@@ -184,9 +200,9 @@ function isConstant(part: Part, input: unknown): boolean {
  * Returns `input` unchanged if the default is a constant. Otherwise throws, as consumers would
  * disagree.
  */
-function leftToReaders(part: Part, input: unknown, path: Path): unknown {
+function leftToReaders(part: LibrarySubschema, input: unknown, path: Path): unknown {
   if (isConstant(part, input)) return input;
-  throw refusal(
+  throw payloadErrorAtPath(
     path,
     "a computed default cannot be stored here, so each reader would get another value; give the value, put the default before the transform, or tell the union's options apart by a required field",
   );

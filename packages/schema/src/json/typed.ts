@@ -3,12 +3,17 @@ import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
 import { unionBranchGuard, droppedFieldsWarner } from './branches.ts';
-import { compile, sourceOf } from './compile.ts';
-import { titleOf } from './node.ts';
-import { compilePattern } from './pattern.ts';
-import { checkValue, decode, encode, withDoubles } from './payload.ts';
+import { compileJsonSchema, jsonSchemaSourceOf } from './compile.ts';
+import { jsonSchemaTitle } from './node.ts';
+import { compileJsonSchemaPattern } from './pattern.ts';
+import {
+  checkJsonValue,
+  decodeJsonPayload,
+  encodeJsonPayload,
+  exactNumbersToDoubles,
+} from './payload.ts';
 import { stripForbiddenProperties } from './project.ts';
-import { check } from './validate.ts';
+import { findJsonSchemaProblem } from './validate.ts';
 
 /** Another schema, which `$ref` can refer to by `name`. Its registry `subject` defaults to that name. */
 export type JsonSchemaReference =
@@ -37,38 +42,38 @@ export function jsonSchema<T = unknown>(
     })),
   };
   // Check a schema less strictly if it is given as text, as it may come from another registry.
-  const { root } = compile(sourceOf(definition), {
+  const { root } = compileJsonSchema(jsonSchemaSourceOf(definition), {
     strict: typeof schema !== 'string',
-    compilePattern,
+    compilePattern: compileJsonSchemaPattern,
   });
   return {
     schemaType: 'JSON',
     definition,
-    recordName: titleOf(root),
+    recordName: jsonSchemaTitle(root),
     encode(value) {
-      const finding = checkValue(root, value);
+      const finding = checkJsonValue(root, value);
       if (finding) throw new PayloadError(finding);
-      return encode(value);
+      return encodeJsonPayload(value);
     },
     reader(writer, onDropped) {
       const guard = writer
         ? unionBranchGuard(writer, definition.text)
         : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
-        const { value } = decode(payload);
+        const { value } = decodeJsonPayload(payload);
         const filled = stripForbiddenProperties(root, value, { defaults: true });
         guard?.(
           value,
           writer ? stripForbiddenProperties(root, value, { defaults: false }) : filled,
         );
-        const finding = check(root, filled);
-        if (!finding) return withDoubles(filled) as T;
+        const finding = findJsonSchemaProblem(root, filled);
+        if (!finding) return exactNumbersToDoubles(filled) as T;
         // Retry without defaults, which can break a rule such as "oneOf" or "maxProperties".
-        const plain = check(root, value)
+        const plain = findJsonSchemaProblem(root, value)
           ? stripForbiddenProperties(root, value, { defaults: false })
           : value;
-        if (check(root, plain)) throw new PayloadError(finding);
-        return withDoubles(plain) as T;
+        if (findJsonSchemaProblem(root, plain)) throw new PayloadError(finding);
+        return exactNumbersToDoubles(plain) as T;
       };
     },
   };

@@ -1,14 +1,21 @@
 /** Generates a TypeScript type from a JSON Schema. The type covers all valid values, and maybe some invalid ones. */
 import { ExactNumber, isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
-import type { GeneratedCode, SchemaDefinition } from '../typed-schema.ts';
-import { ALL_TYPES, ANY, NEVER, TYPES } from './node.ts';
+import type { GeneratedSchemaCode, SchemaDefinition } from '../typed-schema.ts';
+import { ALL_JSON_TYPE_BITS, ANY_JSON_SCHEMA, NEVER, JSON_TYPE_BITS } from './node.ts';
 import type { SchemaNode } from './node.ts';
-import { compile, sourceOf } from './compile.ts';
-import { compilePattern } from './pattern.ts';
+import { compileJsonSchema, jsonSchemaSourceOf } from './compile.ts';
+import { compileJsonSchemaPattern } from './pattern.ts';
 
-export function generateJsonSchema(name: string, definition: SchemaDefinition): GeneratedCode {
-  const writer = new TypeWriter(name, compile(sourceOf(definition), { compilePattern }).root);
+export function generateJsonSchemaTypeScript(
+  name: string,
+  definition: SchemaDefinition,
+): GeneratedSchemaCode {
+  const writer = new TypeWriter(
+    name,
+    compileJsonSchema(jsonSchemaSourceOf(definition), { compilePattern: compileJsonSchemaPattern })
+      .root,
+  );
   const lines = writer.declarations();
   const constants = new Map<SchemaDefinition, string>();
   const referencesOf = ({ references }: SchemaDefinition): string =>
@@ -66,7 +73,7 @@ class TypeWriter {
     return name;
   }
 
-  #type(node: SchemaNode, indent: string, allowed = ALL_TYPES): string {
+  #type(node: SchemaNode, indent: string, allowed = ALL_JSON_TYPE_BITS): string {
     if (node.values) return union([...node.values.values()].map(literal));
     const types = node.types & allowed;
     const reference = node.raw['$ref'];
@@ -82,18 +89,18 @@ class TypeWriter {
       node.properties.size + node.required.length + node.prefixItems.length > 0 ||
       node.items ||
       node.additionalProperties;
-    if (shaped || (parts.length === 0 && types !== ALL_TYPES)) {
+    if (shaped || (parts.length === 0 && types !== ALL_JSON_TYPE_BITS)) {
       const own: string[] = (['string', 'number', 'boolean', 'null'] as const).filter(
-        (type) => types & TYPES[type],
+        (type) => types & JSON_TYPE_BITS[type],
       );
-      if (types & TYPES.array) own.unshift(this.#array(node, indent));
-      if (types & TYPES.object) own.unshift(this.#object(node, indent));
+      if (types & JSON_TYPE_BITS.array) own.unshift(this.#array(node, indent));
+      if (types & JSON_TYPE_BITS.object) own.unshift(this.#object(node, indent));
       parts.unshift(union(own));
     }
     return parts.length > 1 ? parts.map(grouped).join(' & ') : (parts[0] ?? 'unknown');
   }
 
-  #array({ prefixItems, items = ANY, bounds }: SchemaNode, indent: string): string {
+  #array({ prefixItems, items = ANY_JSON_SCHEMA, bounds }: SchemaNode, indent: string): string {
     const rest = `${grouped(this.#type(items, indent))}[]`;
     if (prefixItems.length === 0) return rest;
     const min = Number(bounds.find(({ keyword }) => keyword === 'minItems')?.limit ?? 0);
@@ -107,7 +114,7 @@ class TypeWriter {
     const indent = `${outer}  `;
     const required = new Set(node.required);
     const lines = [...new Set([...node.properties.keys(), ...required])].map((name) => {
-      const each = node.properties.get(name) ?? ANY;
+      const each = node.properties.get(name) ?? ANY_JSON_SCHEMA;
       const key = /^[a-z_$][\w$]*$/i.test(name) ? name : quote(name);
       return `${comment(each, indent)}${indent}${key}${required.has(name) ? '' : '?'}: ${this.#type(each, indent)};`;
     });
@@ -116,7 +123,7 @@ class TypeWriter {
     // allows more. That way, a misspelled property is a compile error.
     if (lines.length === 0) {
       lines.push(
-        `${indent}[name: string]: ${union([...patterns, node.additionalProperties ?? ANY].map((each) => this.#type(each, indent)))};`,
+        `${indent}[name: string]: ${union([...patterns, node.additionalProperties ?? ANY_JSON_SCHEMA].map((each) => this.#type(each, indent)))};`,
       );
     } else if (patterns.length > 0 || (node.additionalProperties ?? NEVER) !== NEVER)
       lines.push(`${indent}[name: string]: unknown;`);

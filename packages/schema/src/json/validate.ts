@@ -1,29 +1,29 @@
 /** Validates a value against a node, and stops at the first violation. */
 import { isJsonObject } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import type { Finding } from '../schema.ts';
-import { WorkBudget, BudgetError } from './budget.ts';
-import { notesOf } from './derived/notes.ts';
+import type { SchemaFinding } from '../schema.ts';
+import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
+import { jsonSchemaNotesOf } from './derived/notes.ts';
 import {
   NEVER,
-  TYPES,
+  JSON_TYPE_BITS,
   clippedText,
   compareNumbers,
   isMultiple,
   isNumeric,
-  keyOf,
-  namesOf,
+  jsonEqualityKey,
+  definedPropertyNames,
   numberText,
-  own,
-  pathText,
+  ownJsonProperty,
+  jsonPathText,
   propertySchemas,
-  typeOf,
-  typesText,
+  jsonTypeBitOf,
+  jsonTypeBitsText,
 } from './node.ts';
-import type { Bound, SchemaNode, Union } from './node.ts';
+import type { JsonSchemaBound, SchemaNode, JsonSchemaUnion } from './node.ts';
 
 /** A validation failure. Its path is in reverse order, because it grows as the recursion unwinds. */
-export interface Violation {
+export interface JsonSchemaViolation {
   readonly path: (string | number)[];
   readonly message: string;
 }
@@ -31,55 +31,61 @@ export interface Violation {
 /** The property names or item indexes validated so far, for `unevaluatedProperties` and `unevaluatedItems`. */
 type Evaluated = Set<string | number> | undefined;
 
-export const NOT_ALLOWED = 'is not allowed by the schema';
+export const NOT_ALLOWED_BY_SCHEMA_MESSAGE = 'is not allowed by the schema';
 
-export const violation = (message: string): Violation => ({ path: [], message });
-export const findingOf = ({ path, message }: Violation): Finding => ({
-  path: pathText(path.toReversed()),
+export const jsonSchemaViolation = (message: string): JsonSchemaViolation => ({
+  path: [],
+  message,
+});
+export const findingOf = ({ path, message }: JsonSchemaViolation): SchemaFinding => ({
+  path: jsonPathText(path.toReversed()),
   message,
 });
 
-export function inside(step: string | number, found: Violation): Violation {
+export function nestViolationUnder(
+  step: string | number,
+  found: JsonSchemaViolation,
+): JsonSchemaViolation {
   found.path.push(step);
   return found;
 }
 
-/** Turns a `BudgetError` into a finding, and throws any other error again. */
-export function tooComplex(error: unknown): Finding {
-  if (!(error instanceof BudgetError)) throw error;
+/** Turns a `SchemaWorkBudgetError` into a finding, and throws any other error again. */
+export function budgetErrorToFinding(error: unknown): SchemaFinding {
+  if (!(error instanceof SchemaWorkBudgetError)) throw error;
   return {
     path: '',
     message: `the value cannot be checked: ${error.message}; send smaller values, or simplify the schema`,
   };
 }
 
-export function check(root: SchemaNode, value: Json): Finding | undefined {
+export function findJsonSchemaProblem(root: SchemaNode, value: Json): SchemaFinding | undefined {
   try {
-    const found = validate(root, value, new WorkBudget());
+    const found = validateAgainstSchemaNode(root, value, new SchemaWorkBudget());
     return found && findingOf(found);
   } catch (error) {
-    return tooComplex(error);
+    return budgetErrorToFinding(error);
   }
 }
 
-export function validate(
+export function validateAgainstSchemaNode(
   node: SchemaNode,
   value: Json,
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
   outer?: Evaluated,
-): Violation | undefined {
+): JsonSchemaViolation | undefined {
   budget.spend(2);
-  const type = typeOf(value, budget);
+  const type = jsonTypeBitOf(value, budget);
   if ((node.types & type) === 0) return wrongType(node.types, type);
-  if (node.values?.has(keyOf(value, budget)) === false)
-    return violation('is none of the allowed values');
+  if (node.values?.has(jsonEqualityKey(value, budget)) === false)
+    return jsonSchemaViolation('is none of the allowed values');
   for (const bound of node.bounds) {
     if (
       bound.types & type &&
       !isWithin(bound, value, budget) &&
       !passesInexactly(node, bound.keyword, value)
     ) {
-      return violation(
+      return jsonSchemaViolation(
         `is ${bound.side > 0 ? 'below' : 'above'} the limit (${bound.keyword} ${numberText(bound.limit)})`,
       );
     }
@@ -90,7 +96,7 @@ export function validate(
     !node.pattern.matches(value, budget) &&
     !passesInUnits(node, value, budget)
   ) {
-    return violation(
+    return jsonSchemaViolation(
       node.format
         ? `is no valid ${clippedText(node.format)}`
         : `does not match the pattern ${clippedText(node.pattern.source)}`,
@@ -102,8 +108,8 @@ export function validate(
     !isMultiple(value, node.multipleOf, budget) &&
     !passesInexactly(node, 'multipleOf', value)
   )
-    return violation(`is no multiple of ${numberText(node.multipleOf)}`);
-  if (type < TYPES.array && node.inPlace.length === 0) return undefined;
+    return jsonSchemaViolation(`is no multiple of ${numberText(node.multipleOf)}`);
+  if (type < JSON_TYPE_BITS.array && node.inPlace.length === 0) return undefined;
 
   const seen: Evaluated =
     (outer ?? node.unevaluatedItems ?? node.unevaluatedProperties) && new Set();
@@ -118,19 +124,25 @@ export function validate(
 }
 
 /** A quick test that rules out a union's branch by its type and its constant properties alone. */
-export function mayMatch(node: SchemaNode, value: Json, budget: WorkBudget): boolean {
+export function mayMatchUnionBranch(
+  node: SchemaNode,
+  value: Json,
+  budget: SchemaWorkBudget,
+): boolean {
   budget.spend(1 + node.tags.length);
-  if ((node.types & typeOf(value, budget)) === 0) return false;
+  if ((node.types & jsonTypeBitOf(value, budget)) === 0) return false;
   for (const [name, tag] of node.tags) {
-    const given = isJsonObject(value) ? own(value, name) : undefined;
-    if (given !== undefined && validate(tag, given, budget)) return false;
+    const given = isJsonObject(value) ? ownJsonProperty(value, name) : undefined;
+    if (given !== undefined && validateAgainstSchemaNode(tag, given, budget)) return false;
   }
-  return node.allOf.every((each) => mayMatch(each, value, budget));
+  return node.allOf.every((each) => mayMatchUnionBranch(each, value, budget));
 }
 
-const wrongType = (expected: number, type: number): Violation =>
-  violation(
-    expected === 0 ? NOT_ALLOWED : `expected ${typesText(expected)}, got ${typesText(type)}`,
+const wrongType = (expected: number, type: number): JsonSchemaViolation =>
+  jsonSchemaViolation(
+    expected === 0
+      ? NOT_ALLOWED_BY_SCHEMA_MESSAGE
+      : `expected ${jsonTypeBitsText(expected)}, got ${jsonTypeBitsText(type)}`,
   );
 
 /**
@@ -138,20 +150,28 @@ const wrongType = (expected: number, type: number): Violation =>
  * They count an emoji as two characters, and tolerate floating-point rounding errors.
  */
 function passesInexactly({ raw }: SchemaNode, keyword: string, value: Json): boolean {
-  if (!notesOf(raw, 'inexact').includes(keyword)) return false;
+  if (!jsonSchemaNotesOf(raw, 'inexact').includes(keyword)) return false;
   if (typeof value === 'string') return value.length >= Number(raw[keyword]);
   const ratio = Number(value) / Number(raw[keyword]);
   return Math.abs(ratio - Math.round(ratio)) < 8 * Number.EPSILON * Math.max(Math.abs(ratio), 1);
 }
 
 /** Matches the pattern again with one character for each UTF-16 unit, as a RegExp without the flag `u` does. */
-function passesInUnits({ raw, pattern }: SchemaNode, text: string, budget: WorkBudget): boolean {
-  if (!pattern || !notesOf(raw, 'inexact').includes('pattern')) return false;
+function passesInUnits(
+  { raw, pattern }: SchemaNode,
+  text: string,
+  budget: SchemaWorkBudget,
+): boolean {
+  if (!pattern || !jsonSchemaNotesOf(raw, 'inexact').includes('pattern')) return false;
   budget.spend(text.length);
   return pattern.matches(text.replace(/[\ud800-\udfff]/g, '\ud83d'), budget);
 }
 
-function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: WorkBudget): boolean {
+function isWithin(
+  { limit, side, exclusive }: JsonSchemaBound,
+  value: Json,
+  budget: SchemaWorkBudget,
+): boolean {
   if (typeof value === 'number' && typeof limit === 'number' && value !== limit)
     return value > limit === side > 0;
   let size = isNumeric(value) ? value : 0;
@@ -164,7 +184,7 @@ function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: WorkBu
       for (let at = 0; at < value.length; at++) if ((value.codePointAt(at) ?? 0) > 0xffff) size--;
     }
   } else if (Array.isArray(value)) size = value.length;
-  else if (isJsonObject(value)) size = namesOf(value, budget).length;
+  else if (isJsonObject(value)) size = definedPropertyNames(value, budget).length;
   const distance = side * compareNumbers(size, limit, budget);
   return exclusive ? distance > 0 : distance >= 0;
 }
@@ -172,69 +192,74 @@ function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: WorkBu
 function validateInPlace(
   node: SchemaNode,
   value: Json,
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
   seen: Evaluated,
-): Violation | undefined {
-  let found: Violation | undefined;
+): JsonSchemaViolation | undefined {
+  let found: JsonSchemaViolation | undefined;
   budget.spend(node.inPlace.length);
-  for (const each of node.allOf) found ??= validate(each, value, budget, seen);
+  for (const each of node.allOf) found ??= validateAgainstSchemaNode(each, value, budget, seen);
   for (const union of node.unions) found ??= validateUnion(union, value, budget, seen);
   for (const [name, each] of node.dependencies) {
-    if (isJsonObject(value) && own(value, name) !== undefined)
-      found ??= validate(each, value, budget, seen);
+    if (isJsonObject(value) && ownJsonProperty(value, name) !== undefined)
+      found ??= validateAgainstSchemaNode(each, value, budget, seen);
   }
   if (found) return found;
-  if (node.not && !validate(node.not, value, budget))
-    return violation('matches what "not" forbids');
+  if (node.not && !validateAgainstSchemaNode(node.not, value, budget))
+    return jsonSchemaViolation('matches what "not" forbids');
   if (node.condition === undefined) return undefined;
   const [test, then, otherwise] = node.condition;
-  return validate(validate(test, value, budget, seen) ? otherwise : then, value, budget, seen);
+  return validateAgainstSchemaNode(
+    validateAgainstSchemaNode(test, value, budget, seen) ? otherwise : then,
+    value,
+    budget,
+    seen,
+  );
 }
 
 function validateUnion(
-  { keyword, branches }: Union,
+  { keyword, branches }: JsonSchemaUnion,
   value: Json,
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
   seen: Evaluated,
-): Violation | undefined {
+): JsonSchemaViolation | undefined {
   let matched = false;
-  let deepest: Violation | undefined;
+  let deepest: JsonSchemaViolation | undefined;
   for (const branch of branches) {
-    if (!mayMatch(branch, value, budget)) continue;
-    const found = validate(branch, value, budget, seen);
+    if (!mayMatchUnionBranch(branch, value, budget)) continue;
+    const found = validateAgainstSchemaNode(branch, value, budget, seen);
     if (found) deepest = deepest && deepest.path.length >= found.path.length ? deepest : found;
     else if (keyword === 'anyOf' && !seen) return undefined;
     else if (keyword === 'oneOf' && matched)
-      return violation('matches more than one branch of "oneOf"');
+      return jsonSchemaViolation('matches more than one branch of "oneOf"');
     else matched = true;
   }
   if (matched) return undefined;
   if (deepest) return deepest;
   const [types, type] = [
     branches.reduce((all, branch) => all | branch.types, 0),
-    typeOf(value, budget),
+    jsonTypeBitOf(value, budget),
   ];
   if ((types & type) === 0) return wrongType(types, type);
-  const found = violation(`matches no branch of "${keyword}"`);
+  const found = jsonSchemaViolation(`matches no branch of "${keyword}"`);
   const tagged = branches.find(({ tags }) => tags.length > 0)?.tags;
-  return type === TYPES.object && tagged?.length === 1 && tagged[0]
-    ? inside(tagged[0][0], found)
+  return type === JSON_TYPE_BITS.object && tagged?.length === 1 && tagged[0]
+    ? nestViolationUnder(tagged[0][0], found)
     : found;
 }
 
 function validateArray(
   node: SchemaNode,
   items: Json[],
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
   seen: Evaluated,
-): Violation | undefined {
+): JsonSchemaViolation | undefined {
   const { contains } = node;
   const keys = node.uniqueItems ? new Set<string>() : undefined;
   let contained = 0;
   for (let index = 0; index < items.length; index++) {
     budget.spend(keys ? 6 : 1);
     const item = items[index] ?? null;
-    if (contains && !validate(contains.node, item, budget)) {
+    if (contains && !validateAgainstSchemaNode(contains.node, item, budget)) {
       contained++;
       if (contains.evaluates) seen?.add(index);
     }
@@ -242,22 +267,24 @@ function validateArray(
       node.prefixItems[index] ??
       node.items ??
       (seen?.has(index) ? undefined : node.unevaluatedItems);
-    const found = schema && validate(schema, item, budget);
-    if (found) return inside(index, found);
+    const found = schema && validateAgainstSchemaNode(schema, item, budget);
+    if (found) return nestViolationUnder(index, found);
     if (schema) seen?.add(index);
-    if (keys?.add(keyOf(item, budget)).size === index)
-      return inside(index, violation('repeats an earlier item'));
+    if (keys?.add(jsonEqualityKey(item, budget)).size === index)
+      return nestViolationUnder(index, jsonSchemaViolation('repeats an earlier item'));
   }
   if (!contains || (contained >= contains.min && contained <= contains.max)) return undefined;
-  return violation(`too ${contained < contains.min ? 'few' : 'many'} items match "contains"`);
+  return jsonSchemaViolation(
+    `too ${contained < contains.min ? 'few' : 'many'} items match "contains"`,
+  );
 }
 
 function validateObject(
   node: SchemaNode,
   object: JsonObject,
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
   seen: Evaluated,
-): Violation | undefined {
+): JsonSchemaViolation | undefined {
   const { required } = node;
   let [count, present] = [0, 0];
   // Fast path: tick off the required properties while they appear in the schema's order.
@@ -269,16 +296,19 @@ function validateObject(
   // Large objects count as more work, because V8 stores them as hash tables, which iterate slowly.
   budget.spend(required.length + count * (count > 100 ? 24 : 2));
   for (const name of required.slice(present))
-    if (own(object, name) === undefined) return inside(name, violation('is required'));
+    if (ownJsonProperty(object, name) === undefined)
+      return nestViolationUnder(name, jsonSchemaViolation('is required'));
   for (const name in object) {
     const value = object[name];
     if (value === undefined) continue;
-    const badName = node.propertyNames && validate(node.propertyNames, name, budget);
-    if (badName) return violation(`the name of a property is invalid: ${badName.message}`);
+    const badName =
+      node.propertyNames && validateAgainstSchemaNode(node.propertyNames, name, budget);
+    if (badName)
+      return jsonSchemaViolation(`the name of a property is invalid: ${badName.message}`);
     const declared = node.properties.get(name);
     if (declared && node.patternProperties.length === 0) {
-      const found = validate(declared, value, budget);
-      if (found) return inside(name, found);
+      const found = validateAgainstSchemaNode(declared, value, budget);
+      if (found) return nestViolationUnder(name, found);
       seen?.add(name);
       continue;
     }
@@ -286,10 +316,10 @@ function validateObject(
     if (schemas.length === 0 && node.unevaluatedProperties && !seen?.has(name))
       schemas.push(node.unevaluatedProperties);
     for (const schema of schemas) {
-      const found = validate(schema, value, budget);
+      const found = validateAgainstSchemaNode(schema, value, budget);
       // Map keys are user data, so error paths show `*` in their place.
       if (found)
-        return inside(
+        return nestViolationUnder(
           declared || (schema === NEVER && node.patternProperties.length === 0) ? name : '*',
           found,
         );

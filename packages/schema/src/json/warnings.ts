@@ -1,20 +1,23 @@
 /** Finds changes under which old records stay valid, but mean something else. */
 import { exactJsonText } from '../exact-json.ts';
-import { findingText } from '../schema.ts';
-import type { Finding } from '../schema.ts';
-import { WorkBudget, BudgetError } from './budget.ts';
-import { Equivalence } from './equivalence.ts';
-import { clippedText, conjunctsOf, keyOf, pathText } from './node.ts';
+import { schemaFindingText } from '../schema.ts';
+import type { SchemaFinding } from '../schema.ts';
+import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
+import { JsonSchemaEquivalence } from './equivalence.ts';
+import { clippedText, expandAllOfAndRefs, jsonEqualityKey, jsonPathText } from './node.ts';
 import type { SchemaNode } from './node.ts';
 
 const WARNINGS_MAX = 20;
 /** The keywords that change what a value means. Kafka Connect keeps a decimal's scale in `connect.parameters`. */
 const MEANINGS = ['default', 'contentEncoding', 'contentMediaType', 'connect.parameters'];
 
-export function warnings(reader: SchemaNode, writer: SchemaNode): Finding[] {
-  const budget = new WorkBudget();
-  const found: Finding[] = [];
-  const equivalence = new Equivalence(budget);
+export function jsonSchemaEvolutionWarnings(
+  reader: SchemaNode,
+  writer: SchemaNode,
+): SchemaFinding[] {
+  const budget = new SchemaWorkBudget();
+  const found: SchemaFinding[] = [];
+  const equivalence = new JsonSchemaEquivalence(budget);
   const visited = new Map<SchemaNode, Set<SchemaNode>>();
   const queue: [SchemaNode, SchemaNode, (string | number)[]][] = [];
   const visit = (
@@ -35,9 +38,14 @@ export function warnings(reader: SchemaNode, writer: SchemaNode): Finding[] {
       if ((now.types & before.types) === 0) continue;
       for (const [index, keyword] of MEANINGS.entries()) {
         const [a, b] = [before.meanings[index], now.meanings[index]];
-        if (a === undefined || b === undefined || keyOf(a, budget) === keyOf(b, budget)) continue;
+        if (
+          a === undefined ||
+          b === undefined ||
+          jsonEqualityKey(a, budget) === jsonEqualityKey(b, budget)
+        )
+          continue;
         found.push({
-          path: pathText(path),
+          path: jsonPathText(path),
           message: `"${keyword}" changes from ${clippedText(exactJsonText(a))} to ${clippedText(exactJsonText(b))}, so old records are read with another meaning; use a new property`,
         });
       }
@@ -51,8 +59,8 @@ export function warnings(reader: SchemaNode, writer: SchemaNode): Finding[] {
       const added = [...now.properties.keys()].find((name) => !before.properties.has(name));
       if (lost !== undefined && added !== undefined) {
         found.push({
-          path: pathText([...path, added]),
-          message: `if this is a new name for ${pathText([lost])}, the values of old records do not follow it; keep the old name`,
+          path: jsonPathText([...path, added]),
+          message: `if this is a new name for ${jsonPathText([lost])}, the values of old records do not follow it; keep the old name`,
         });
       }
       for (const [name, each] of now.properties)
@@ -82,24 +90,26 @@ export function warnings(reader: SchemaNode, writer: SchemaNode): Finding[] {
       }
     }
   } catch (error) {
-    if (!(error instanceof BudgetError)) throw error;
+    if (!(error instanceof SchemaWorkBudgetError)) throw error;
     found.push({
       path: '',
       message: `the search for changes of meaning is incomplete: ${error.message}`,
     });
   }
-  return [...new Map(found.map((each) => [findingText(each), each])).values()];
+  return [...new Map(found.map((each) => [schemaFindingText(each), each])).values()];
 }
 
-function summaryOf(node: SchemaNode, budget: WorkBudget) {
-  const parts = conjunctsOf([node], budget);
+function summaryOf(node: SchemaNode, budget: SchemaWorkBudget) {
+  const parts = expandAllOfAndRefs([node], budget);
   const properties = parts.flatMap((part) => [...part.properties]);
   budget.spend(40 * parts.length + 8 * properties.length);
   return {
     types: parts.reduce((all, { types }) => all & types, node.types),
     tags: parts
       .flatMap(({ tags }) =>
-        tags.map(([name, { values }]) => keyOf([name, ...(values?.keys() ?? [])], budget)),
+        tags.map(([name, { values }]) =>
+          jsonEqualityKey([name, ...(values?.keys() ?? [])], budget),
+        ),
       )
       .sort()
       .join(),

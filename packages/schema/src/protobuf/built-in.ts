@@ -22,7 +22,11 @@ const uses = (name: string): string => `import "google/protobuf/${name}.proto";`
 const DATE = 'int32 year; int32 month; int32 day';
 const TIME = 'int32 hours; int32 minutes; int32 seconds; int32 nanos';
 /** Confluent's custom options, such as `confluent.field_meta`: their file, extension number and name pattern. */
-export const CONFLUENT_META: Readonly<{ file: string; number: number; name: RegExp }> = {
+export const CONFLUENT_PROTO_META_OPTIONS: Readonly<{
+  file: string;
+  number: number;
+  name: RegExp;
+}> = {
   file: 'confluent/meta.proto',
   number: 1088,
   name: /^\.?confluent\.\w+_meta$/,
@@ -96,7 +100,7 @@ const PACKAGES = {
       Object.entries(META_OPTIONS)
         .map(
           ([of, name]) =>
-            `extend google.protobuf.${of}Options { Meta ${name}_meta = ${CONFLUENT_META.number}; }`,
+            `extend google.protobuf.${of}Options { Meta ${name}_meta = ${CONFLUENT_PROTO_META_OPTIONS.number}; }`,
         )
         .join(''),
   },
@@ -108,7 +112,7 @@ const PACKAGES = {
   'confluent.types': { decimal: 'import public "confluent/type/decimal.proto";' },
 };
 
-export const BUILT_IN_TEXTS: ReadonlyMap<string, string> = new Map(
+export const BUILT_IN_PROTO_SOURCES: ReadonlyMap<string, string> = new Map(
   Object.entries(PACKAGES).flatMap(([name, files]) =>
     Object.entries(files).map(([file, body]) => [
       `${name.replace('.', '/')}/${file}.proto`,
@@ -121,7 +125,7 @@ const TYPE_FILES: ReadonlyMap<string, string> = new Map([
   ...[...WELL_KNOWN_FILES].flatMap(([path, { messages, enums }]) =>
     [...messages, ...enums].map(({ typeName }) => [typeName, path] as const),
   ),
-  ...[...BUILT_IN_TEXTS].flatMap(([path, text]) =>
+  ...[...BUILT_IN_PROTO_SOURCES].flatMap(([path, text]) =>
     [...text.matchAll(/(?:message|enum) (\w+)/g)].map(
       ([, name]) => [[...path.split('/').slice(0, -1), name].join('.'), path] as const,
     ),
@@ -129,5 +133,5 @@ const TYPE_FILES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Returns the path of the built-in .proto file that declares a type such as `google.type.Date`, if any. */
-export const builtInFileOf = (typeName: string): string | undefined =>
+export const builtInProtoFileOf = (typeName: string): string | undefined =>
   TYPE_FILES.get(typeName.split('.', 3).join('.'));

@@ -4,36 +4,42 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { WireType } from '@bufbuild/protobuf/wire';
-import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';
-import type { Finding } from '../schema.ts';
-import { isInRanges, isList, isPackable, MessageLayout, typeNameOf } from './layout.ts';
-import type { Field } from './layout.ts';
+import { SCHEMA_NESTING_DEPTH_MAX, SCHEMA_PAYLOAD_BYTES_MAX } from '../limits.ts';
+import type { SchemaFinding } from '../schema.ts';
+import {
+  isInRanges,
+  isRepeatedProtoField,
+  isPackable,
+  ProtoMessageLayout,
+  protoFieldTypeName,
+} from './layout.ts';
+import type { ProtoFieldLayout } from './layout.ts';
 
 /** The maximum number of fields in a payload. A packed list counts as one field. */
 const FIELDS_MAX = 1_000_000;
 /** For strings of at least this many bytes, Node's `isUtf8` is faster than a JavaScript loop. */
 const LONG_STRING_BYTES = 96;
 const CUT = 'the data ends inside the field';
-const NO_FIELDS = new MessageLayout();
+const NO_FIELDS = new ProtoMessageLayout();
 const { Varint, Bit64, LengthDelimited, StartGroup, EndGroup, Bit32 } = WireType;
 
 /** How strictly to check: `writer` refuses unknown fields and enum values, and `reader` skips them. */
 type Role = 'writer' | 'reader';
 
-export function checkPayload(
-  layout: MessageLayout | undefined,
+export function checkProtobufPayload(
+  layout: ProtoMessageLayout | undefined,
   bytes: Uint8Array,
   role: Role,
-): Finding | undefined {
+): SchemaFinding | undefined {
   if (layout === undefined)
     return { path: '', message: 'the schema has no message with these indexes' };
-  if (bytes.length > PAYLOAD_BYTES_MAX)
-    return { path: '', message: `the payload has more than ${PAYLOAD_BYTES_MAX} bytes` };
-  return new PayloadValidator(bytes, role).check(layout);
+  if (bytes.length > SCHEMA_PAYLOAD_BYTES_MAX)
+    return { path: '', message: `the payload has more than ${SCHEMA_PAYLOAD_BYTES_MAX} bytes` };
+  return new ProtobufPayloadValidator(bytes, role).check(layout);
 }
 
 /** Validates one Protobuf payload. Most private methods return an error message, or undefined if all is well. */
-export class PayloadValidator {
+export class ProtobufPayloadValidator {
   fieldCount = 0;
   readonly #bytes: Uint8Array;
   readonly #isWriter: boolean;
@@ -49,16 +55,22 @@ export class PayloadValidator {
     this.#isWriter = role === 'writer';
   }
 
-  check(layout: MessageLayout): Finding | undefined {
+  check(layout: ProtoMessageLayout): SchemaFinding | undefined {
     const message = this.#message(layout, this.#bytes.length, 0, 1);
     return message === undefined ? undefined : { path: this.#path.slice(1), message };
   }
 
   /** Validates a message's fields. `group` is its field number if it is encoded as a proto2 group, or else 0. */
-  #message(layout: MessageLayout, end: number, group: number, depth: number): string | undefined {
-    if (depth > DEPTH_MAX) return `messages are nested more than ${DEPTH_MAX} deep`;
+  #message(
+    layout: ProtoMessageLayout,
+    end: number,
+    group: number,
+    depth: number,
+  ): string | undefined {
+    if (depth > SCHEMA_NESTING_DEPTH_MAX)
+      return `messages are nested more than ${SCHEMA_NESTING_DEPTH_MAX} deep`;
     const start = this.#at;
-    const seen = layout.required.length > 0 ? new Set<Field>() : undefined;
+    const seen = layout.required.length > 0 ? new Set<ProtoFieldLayout>() : undefined;
     while (this.#at < end || group !== 0) {
       if (++this.fieldCount > FIELDS_MAX) return `the payload has more than ${FIELDS_MAX} fields`;
       const tagAt = this.#at;
@@ -81,9 +93,12 @@ export class PayloadValidator {
       if (wireType === field.wireType) problem = this.#value(field, end, depth);
       else if (wireType === LengthDelimited && isPackable(field))
         problem = this.#packed(field, end);
-      else problem = `expected ${typeNameOf(field)}, but the data has wire type ${wireType}`;
+      else
+        problem = `expected ${protoFieldTypeName(field)}, but the data has wire type ${wireType}`;
       if (problem !== undefined) {
-        const index = isList(field) ? `[${this.#itemIndex(field, start, tagAt)}]` : '';
+        const index = isRepeatedProtoField(field)
+          ? `[${this.#itemIndex(field, start, tagAt)}]`
+          : '';
         this.#path = `.${field.name}${index}${this.#path}`;
         return problem;
       }
@@ -94,12 +109,12 @@ export class PayloadValidator {
       : this.#missing(layout, seen);
   }
 
-  #missing(layout: MessageLayout, seen: Set<Field>): string {
+  #missing(layout: ProtoMessageLayout, seen: Set<ProtoFieldLayout>): string {
     this.#path = `.${layout.required.find((field) => !seen.has(field))?.name}`;
     return 'the required field is missing';
   }
 
-  #value(field: Field, end: number, depth: number): string | undefined {
+  #value(field: ProtoFieldLayout, end: number, depth: number): string | undefined {
     const { wireType, message } = field;
     if (wireType === Varint) return this.#varint(end) ?? this.#range(field);
     if (wireType === StartGroup)
@@ -114,7 +129,7 @@ export class PayloadValidator {
       : 'the string is not UTF-8';
   }
 
-  #range(field: Field): string | undefined {
+  #range(field: ProtoFieldLayout): string | undefined {
     const low = this.#low;
     const high = this.#high;
     const { scalar } = field;
@@ -123,10 +138,10 @@ export class PayloadValidator {
     else if (scalar === 'bool') fits = high === 0 && low >>> 1 === 0;
     else if (scalar === 'uint32' || scalar === 'sint32') fits = high === 0;
     if (field.enum?.open === false && this.#isWriter) fits &&= field.enum.value[low] !== undefined;
-    return fits ? undefined : `the number is out of range for ${typeNameOf(field)}`;
+    return fits ? undefined : `the number is out of range for ${protoFieldTypeName(field)}`;
   }
 
-  #packed(field: Field, end: number): string | undefined {
+  #packed(field: ProtoFieldLayout, end: number): string | undefined {
     if (!this.#length(end)) return CUT;
     const listEnd = this.#at + this.#low;
     for (let index = 0; this.#at < listEnd; index++) {
@@ -148,7 +163,7 @@ export class PayloadValidator {
   }
 
   /** Finds the index of the list item that failed, by scanning the already validated bytes again. */
-  #itemIndex(field: Field, start: number, end: number): number {
+  #itemIndex(field: ProtoFieldLayout, start: number, end: number): number {
     let index = this.#packedIndex;
     this.#packedIndex = this.fieldCount = 0;
     for (this.#at = start; this.#at < end;) {
@@ -198,8 +213,13 @@ export class PayloadValidator {
 }
 
 /** Keeps the message types for which the bytes are valid, or the first candidate if there is none. */
-export function likelyMessages(candidates: MessageLayout[], bytes: Uint8Array): MessageLayout[] {
+export function likelyProtobufMessageTypes(
+  candidates: ProtoMessageLayout[],
+  bytes: Uint8Array,
+): ProtoMessageLayout[] {
   if (candidates.length < 2) return candidates;
-  const fitting = candidates.filter((one) => checkPayload(one, bytes, 'writer') === undefined);
+  const fitting = candidates.filter(
+    (one) => checkProtobufPayload(one, bytes, 'writer') === undefined,
+  );
   return fitting.length > 0 ? fitting : candidates.slice(0, 1);
 }

@@ -6,10 +6,16 @@
 import type { DescEnum, DescMessage, DescOneof } from '@bufbuild/protobuf';
 import { nestedTypes } from '@bufbuild/protobuf/reflect';
 import { WireType } from '@bufbuild/protobuf/wire';
-import type { Finding } from '../schema.ts';
-import type { Compiled } from './compile.ts';
-import { enumNumber, isInRanges, isList, joined, typeNameOf } from './layout.ts';
-import type { Field, MessageLayout } from './layout.ts';
+import type { SchemaFinding } from '../schema.ts';
+import type { CompiledProtoSchema } from './compile.ts';
+import {
+  enumNumber,
+  isInRanges,
+  isRepeatedProtoField,
+  joinDottedName,
+  protoFieldTypeName,
+} from './layout.ts';
+import type { ProtoFieldLayout, ProtoMessageLayout } from './layout.ts';
 
 const FINDINGS_MAX = 100;
 const STEPS_MAX = 200_000;
@@ -17,16 +23,16 @@ const STEPS_MAX = 200_000;
 /** These changes of a scalar type keep every value. */
 const WIDENINGS = /^(bool .*|int32 int64|uint32 u?int64|sint32 sint64|string bytes)$/;
 
-export const localName = ({ typeName, file }: DescMessage | DescEnum): string =>
+export const protoNameWithoutPackage = ({ typeName, file }: DescMessage | DescEnum): string =>
   file.proto.package === '' ? typeName : typeName.slice(file.proto.package.length + 1);
 
-function kindOf({ label, message, wireType }: Field): string {
+function kindOf({ label, message, wireType }: ProtoFieldLayout): string {
   if (message === undefined) return 'scalar';
   return label === 'map' ? 'map' : wireType === WireType.StartGroup ? 'group' : 'message';
 }
 
 /** Names a scalar's wire encoding. Types with the same encoding may replace each other. */
-const encodingOf = ({ scalar }: Field): string =>
+const encodingOf = ({ scalar }: ProtoFieldLayout): string =>
   scalar
     .replace(/^(u?int..|bool)$/, 'varint')
     .replace(/^sint../, 'zigzag')
@@ -34,13 +40,13 @@ const encodingOf = ({ scalar }: Field): string =>
     .replace('string', 'bytes');
 
 /** Whether the field has a label in the .proto text. Confluent compares labels only in that case. */
-const hasLabel = ({ label, desc }: Field): boolean =>
+const hasLabel = ({ label, desc }: ProtoFieldLayout): boolean =>
   label === 'repeated' ||
   desc.proto.proto3Optional ||
   (label !== 'implicit' && !desc.oneof && desc.parent?.file.proto.syntax === '');
 
 /** Returns a field's default as text. An empty string stands for the zero value of the type. */
-function defaultOf({ desc: { proto }, enum: values, scalar }: Field): string {
+function defaultOf({ desc: { proto }, enum: values, scalar }: ProtoFieldLayout): string {
   const text = values
     ? String(enumNumber(values, proto.defaultValue) ?? values.values[0]?.number)
     : proto.defaultValue;
@@ -49,14 +55,14 @@ function defaultOf({ desc: { proto }, enum: values, scalar }: Field): string {
     : text.replace(/^(0|false)$/, '').replace('true', '1');
 }
 
-export class Comparison {
-  readonly incompatibilities: Finding[] = [];
-  readonly warnings: Finding[] = [];
+export class ProtobufSchemaComparison {
+  readonly incompatibilities: SchemaFinding[] = [];
+  readonly warnings: SchemaFinding[] = [];
   /** The queue of type pairs to compare, each once. It grows during the iteration, which avoids recursion. */
   readonly #pairs = new Map<string, () => void>();
   #steps = 0;
 
-  constructor(reader: Compiled, writer: Compiled) {
+  constructor(reader: CompiledProtoSchema, writer: CompiledProtoSchema) {
     const [from, to] = [writer.file.proto.package, reader.file.proto.package];
     if (from !== to)
       this.#refuse(
@@ -66,10 +72,15 @@ export class Comparison {
       );
     for (const type of nestedTypes(writer.file)) {
       if (type.kind !== 'message') continue;
-      const read = reader.layouts.get(joined(to, localName(type)));
+      const read = reader.layouts.get(joinDottedName(to, protoNameWithoutPackage(type)));
       const written = writer.layouts.get(type.typeName);
       if (written && read?.desc?.file === reader.file) this.#enqueue(read, written);
-      else this.#refuse(localName(type), 'MESSAGE_REMOVED', 'the reader lacks this message');
+      else
+        this.#refuse(
+          protoNameWithoutPackage(type),
+          'MESSAGE_REMOVED',
+          'the reader lacks this message',
+        );
     }
     for (const compare of this.#pairs.values()) {
       compare();
@@ -89,13 +100,13 @@ export class Comparison {
     if (this.warnings.length < FINDINGS_MAX) this.warnings.push({ path, message });
   }
 
-  #enqueue(reader: MessageLayout, writer: MessageLayout): void {
+  #enqueue(reader: ProtoMessageLayout, writer: ProtoMessageLayout): void {
     this.#pairs.set(`${reader.name} ${writer.name}`, () => this.#message(reader, writer));
   }
 
-  #message(reader: MessageLayout, writer: MessageLayout): void {
-    const pathOf = ({ name }: Field | DescOneof): string =>
-      joined(reader.desc ? localName(reader.desc) : '', name);
+  #message(reader: ProtoMessageLayout, writer: ProtoMessageLayout): void {
+    const pathOf = ({ name }: ProtoFieldLayout | DescOneof): string =>
+      joinDottedName(reader.desc ? protoNameWithoutPackage(reader.desc) : '', name);
     const reserved = writer.desc?.proto.reservedRange.toSorted((a, b) => a.start - b.start) ?? [];
     this.#steps += reader.fields.length + writer.fields.length + reserved.length;
     const oneofs = reader.desc?.oneofs ?? [];
@@ -138,8 +149,8 @@ export class Comparison {
     }
   }
 
-  #field(path: string, read: Field, written: Field): void {
-    const types = `${typeNameOf(written)} is read as ${typeNameOf(read)}`;
+  #field(path: string, read: ProtoFieldLayout, written: ProtoFieldLayout): void {
+    const types = `${protoFieldTypeName(written)} is read as ${protoFieldTypeName(read)}`;
     if (kindOf(read) !== kindOf(written))
       return this.#refuse(
         path,
@@ -161,7 +172,9 @@ export class Comparison {
       );
     }
     if (read.message?.desc && written.message?.desc) {
-      if (localName(read.message.desc) !== localName(written.message.desc))
+      if (
+        protoNameWithoutPackage(read.message.desc) !== protoNameWithoutPackage(written.message.desc)
+      )
         return this.#refuse(path, 'FIELD_NAMED_TYPE_CHANGED', types);
       this.#enqueue(read.message, written.message);
     } else {
@@ -174,9 +187,9 @@ export class Comparison {
     }
     if (read.scalar !== written.scalar && !WIDENINGS.test(`${written.scalar} ${read.scalar}`))
       this.#warn(path, `${types}, which cannot hold every value`);
-    if (isList(written) && !isList(read))
+    if (isRepeatedProtoField(written) && !isRepeatedProtoField(read))
       this.#warn(path, 'a list is read as one value, so items are lost');
-    else if (written.label !== 'required' && !isList(read)) {
+    else if (written.label !== 'required' && !isRepeatedProtoField(read)) {
       if (read.label === 'required')
         this.#warn(path, 'the field becomes required, so records without it cannot be read');
       else if (defaultOf(read) !== defaultOf(written))
@@ -193,7 +206,10 @@ export class Comparison {
       const read =
         reader.value[number]?.name ?? (reader.open ? 'a number without a name' : 'not set');
       if (enumNumber(writer, read) !== number)
-        this.#warn(`${localName(writer)}.${name}`, `the value ${number} is read as ${read}`);
+        this.#warn(
+          `${protoNameWithoutPackage(writer)}.${name}`,
+          `the value ${number} is read as ${read}`,
+        );
     }
   }
 }

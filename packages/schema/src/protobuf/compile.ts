@@ -5,35 +5,39 @@ import type { DescFile, DescMessage } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';
 import { assert } from '@relevo/base/assert';
-import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
-import { findingText, SchemaError } from '../schema.ts';
+import { IMPORTS_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '../limits.ts';
+import { schemaFindingText, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
-import { BUILT_IN_TEXTS, CONFLUENT_META, WELL_KNOWN_FILES } from './built-in.ts';
-import { PayloadValidator } from './check.ts';
-import { EDITIONS, Grammar, parsedFile } from './grammar.ts';
-import type { ParsedFile } from './grammar.ts';
-import { joined, layoutsOf } from './layout.ts';
-import type { MessageLayouts } from './layout.ts';
-import { Linker } from './link.ts';
-import type { Definitions } from './link.ts';
-import { DESCRIPTOR_LAYOUTS, setOptions, setValidOptions } from './options.ts';
-import type { FailAt } from './tokens.ts';
-import { budget } from './values.ts';
-import type { SpendSteps } from './values.ts';
+import {
+  BUILT_IN_PROTO_SOURCES,
+  CONFLUENT_PROTO_META_OPTIONS,
+  WELL_KNOWN_FILES,
+} from './built-in.ts';
+import { ProtobufPayloadValidator } from './check.ts';
+import { EDITIONS, ProtoFileParser, toParsedProtoFile } from './grammar.ts';
+import type { ParsedProtoFile } from './grammar.ts';
+import { joinDottedName, protoMessageLayoutsOf } from './layout.ts';
+import type { ProtoMessageLayouts } from './layout.ts';
+import { ProtoLinker } from './link.ts';
+import type { ProtoSymbolTable } from './link.ts';
+import { DESCRIPTOR_LAYOUTS, setProtoOptions, setValidProtoOptions } from './options.ts';
+import type { ThrowSchemaErrorAt } from './tokens.ts';
+import { createStepBudget } from './values.ts';
+import type { SpendWorkBudget } from './values.ts';
 
 /** The work budget for compiling a schema. A step is about one token, and a plain field takes eleven. */
 const STEPS_MAX = 60_000;
 /** The file name that Confluent's registry gives to a schema, which has none of its own. */
 const ROOT = 'default';
 
-export interface Compiled {
+export interface CompiledProtoSchema {
   readonly file: DescFile;
-  readonly layouts: MessageLayouts;
+  readonly layouts: ProtoMessageLayouts;
 }
 
-export const schemaBudget = (): SpendSteps =>
-  budget(
+export const protoCompileBudget = (): SpendWorkBudget =>
+  createStepBudget(
     STEPS_MAX,
     () =>
       new SchemaError(
@@ -41,60 +45,60 @@ export const schemaBudget = (): SpendSteps =>
       ),
   );
 
-export const serialize = (file: DescFile): string =>
+export const serializeFileDescriptor = (file: DescFile): string =>
   Buffer.from(toBinary(FileDescriptorProtoSchema, file.proto)).toString('base64');
 
 /** Finds a message of the file by its name, with or without the package. The default is the first message. */
-export function messageNamed(
-  { file, layouts }: Compiled,
+export function findProtoMessageByName(
+  { file, layouts }: CompiledProtoSchema,
   name: string | undefined,
 ): DescMessage | undefined {
   if (name === undefined) return file.messages[0];
-  return [name, joined(file.proto.package, name)]
+  return [name, joinDottedName(file.proto.package, name)]
     .map((each) => layouts.get(each)?.desc)
     .find((desc) => desc?.file === file);
 }
 
-export function compileDefinition(root: SchemaDefinition): Compiled {
+export function compileProtoDefinition(root: SchemaDefinition): CompiledProtoSchema {
   const all = new Map(root.references.map(({ name, definition }) => [name, definition]));
   for (const { references } of all.values()) {
     for (const { name, definition } of references) if (!all.has(name)) all.set(name, definition);
   }
-  return compile({
+  return compileProtoSchema({
     text: root.text,
     imports: [...all].map(([name, { text }]) => ({ name, text })),
   });
 }
 
 /** Compiles a schema and its imports. With `unchecked`, it skips options and imports that cannot be resolved. */
-export function compile(
+export function compileProtoSchema(
   { text: rootText, imports, unchecked }: SchemaSource,
   strict = false,
-): Compiled {
+): CompiledProtoSchema {
   const bytes = imports.reduce(
     (sum, { text }) => sum + Buffer.byteLength(text),
     Buffer.byteLength(rootText),
   );
-  if (bytes > SOURCE_BYTES_MAX || imports.length > IMPORTS_MAX) {
+  if (bytes > SCHEMA_WITH_IMPORTS_BYTES_MAX || imports.length > IMPORTS_MAX) {
     throw new SchemaError(
-      `a schema may have ${IMPORTS_MAX} imports, and ${SOURCE_BYTES_MAX} bytes with them`,
+      `a schema may have ${IMPORTS_MAX} imports, and ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes with them`,
     );
   }
   const texts = new Map(imports.map(({ name, text }) => [name, text]));
-  const spend = schemaBudget();
-  const definitions: Definitions = new Map();
+  const spend = protoCompileBudget();
+  const definitions: ProtoSymbolTable = new Map();
   const started = new Set<string>();
   const loaded = new Map<string, FileDescriptorProto>();
 
   const textOf = (path: string): string | undefined =>
-    WELL_KNOWN_FILES.has(path) ? '' : (texts.get(path) ?? BUILT_IN_TEXTS.get(path));
-  const applyOptions = unchecked ? setValidOptions : setOptions;
+    WELL_KNOWN_FILES.has(path) ? '' : (texts.get(path) ?? BUILT_IN_PROTO_SOURCES.get(path));
+  const applyOptions = unchecked ? setValidProtoOptions : setProtoOptions;
 
-  const load = (name: string, text: string): ParsedFile => {
+  const load = (name: string, text: string): ParsedProtoFile => {
     started.add(name);
-    const failAt: FailAt = failureIn(name, text);
+    const failAt: ThrowSchemaErrorAt = failureIn(name, text);
     const wellKnown = WELL_KNOWN_FILES.get(name);
-    const file = wellKnown ? parsedFile(wellKnown.proto) : read(text, spend, failAt);
+    const file = wellKnown ? toParsedProtoFile(wellKnown.proto) : read(text, spend, failAt);
     file.proto.name = name;
     const visible = new Set<string>();
     if (unchecked) keepImports(file.proto, (path) => textOf(path) !== undefined);
@@ -117,7 +121,7 @@ export function compile(
       file.proto.dependency.push(path);
       include(path);
     };
-    const linker = new Linker(file, {
+    const linker = new ProtoLinker(file, {
       addImport,
       definitions,
       visible: visible.add(name),
@@ -128,8 +132,8 @@ export function compile(
     linker.declare();
     applyOptions(file, undefined, spend, failAt);
     if (!wellKnown) linker.link();
-    if (name === ROOT && !loaded.has(CONFLUENT_META.file) && linker.lacksMeta())
-      addImport(CONFLUENT_META.file);
+    if (name === ROOT && !loaded.has(CONFLUENT_PROTO_META_OPTIONS.file) && linker.lacksMeta())
+      addImport(CONFLUENT_PROTO_META_OPTIONS.file);
     loaded.set(name, file.proto);
     return file;
   };
@@ -139,7 +143,7 @@ export function compile(
     create(FileDescriptorSetSchema, { file: [...loaded.values()] }),
   ).getFile(ROOT);
   assert(file !== undefined, 'the registry has the files that it was given');
-  const layouts = layoutsOf(file);
+  const layouts = protoMessageLayoutsOf(file);
   applyOptions(root, layouts, spend, failureIn(ROOT, rootText));
   return { file, layouts };
 }
@@ -153,7 +157,7 @@ function keepImports(proto: FileDescriptorProto, isKept: (path: string) => boole
   proto.weakDependency = [];
 }
 
-function failureIn(name: string, text: string): FailAt {
+function failureIn(name: string, text: string): ThrowSchemaErrorAt {
   return (at, message) => {
     const lines = text.slice(0, at).split(/\r\n?|\n/);
     const position =
@@ -162,19 +166,19 @@ function failureIn(name: string, text: string): FailAt {
   };
 }
 
-function read(text: string, spend: SpendSteps, failAt: FailAt): ParsedFile {
+function read(text: string, spend: SpendWorkBudget, failAt: ThrowSchemaErrorAt): ParsedProtoFile {
   if (text.trim() === '') failAt(0, 'the schema is empty');
   // Tell .proto text from base64: every statement has a semicolon or a brace, and base64 neither.
-  if (/[^\w+/=\r\n-]/.test(text.trim())) return new Grammar(text, spend, failAt).file();
+  if (/[^\w+/=\r\n-]/.test(text.trim())) return new ProtoFileParser(text, spend, failAt).file();
   const bytes = Buffer.from(text.trim(), 'base64');
   const layout = DESCRIPTOR_LAYOUTS.get(FileDescriptorProtoSchema.typeName);
   assert(layout !== undefined, 'descriptor.proto describes files');
-  const walk = new PayloadValidator(bytes, 'writer');
+  const walk = new ProtobufPayloadValidator(bytes, 'writer');
   const finding = walk.check(layout);
   if (finding !== undefined)
     failAt(
       undefined,
-      `the schema is neither .proto text nor a FileDescriptorProto in base64: ${findingText(finding)}`,
+      `the schema is neither .proto text nor a FileDescriptorProto in base64: ${schemaFindingText(finding)}`,
     );
   spend(walk.fieldCount / 2);
   const proto = fromBinary(FileDescriptorProtoSchema, bytes);
@@ -189,5 +193,5 @@ function read(text: string, spend: SpendSteps, failAt: FailAt): ParsedFile {
   if (proto.optionDependency.length > 0)
     failAt(undefined, '"import option" is not supported; use "import"');
   spend(proto.publicDependency.length + proto.weakDependency.length);
-  return parsedFile(proto);
+  return toParsedProtoFile(proto);
 }

@@ -10,15 +10,15 @@ import {
   FieldDescriptorProto_Label as Label,
   FieldDescriptorProto_Type as Type,
 } from '@bufbuild/protobuf/wkt';
-import { joined } from './layout.ts';
-import type { Range } from './layout.ts';
+import { joinDottedName } from './layout.ts';
+import type { ProtoNumberRange } from './layout.ts';
 import { SCALAR_TYPES } from './scalars.ts';
-import type { Literal } from './scalars.ts';
-import { Tokens } from './tokens.ts';
+import type { ProtoLiteral } from './scalars.ts';
+import { ProtoTokenizer } from './tokens.ts';
 
 export const FIELD_NUMBER_MAX: number = 2 ** 29 - 1;
 /** Messages and the values of options nest no deeper than this. */
-export const NESTING_MAX = 32;
+export const PROTO_NESTING_MAX = 32;
 export const EDITIONS: ReadonlyMap<string, pb.Edition> = new Map([
   ['2023', pb.Edition.EDITION_2023],
   ['2024', pb.Edition.EDITION_2024],
@@ -33,7 +33,7 @@ const VISIBILITIES = new Map([
   ['export', pb.SymbolVisibility.VISIBILITY_EXPORT],
 ]);
 
-export type Declaration =
+export type ProtoDeclaration =
   | pb.FileDescriptorProto
   | pb.DescriptorProto
   | pb.DescriptorProto_ExtensionRange
@@ -45,23 +45,23 @@ export type Declaration =
   | pb.MethodDescriptorProto;
 
 /** A parsed option. `a.b = 1` is kept as `a { b: 1 }`. */
-export interface Option {
+export interface ParsedProtoOption {
   readonly at: number;
   readonly name: string;
   readonly isExtension: boolean;
-  readonly value: Literal | Option[];
+  readonly value: ProtoLiteral | ParsedProtoOption[];
 }
 
-export interface ParsedFile {
+export interface ParsedProtoFile {
   readonly proto: pb.FileDescriptorProto;
   /** The offsets of declarations and of imported paths in the text. */
-  readonly positions: Map<Declaration | string, number>;
+  readonly positions: Map<ProtoDeclaration | string, number>;
   /** The options of each declaration. `scope` is the enclosing message, without the package. */
-  readonly options: Map<Declaration, { scope: string; list: Option[] }>;
-  readonly defaults: Map<Declaration, Literal>;
+  readonly options: Map<ProtoDeclaration, { scope: string; list: ParsedProtoOption[] }>;
+  readonly defaults: Map<ProtoDeclaration, ProtoLiteral>;
 }
 
-export const parsedFile = (proto: pb.FileDescriptorProto): ParsedFile => ({
+export const toParsedProtoFile = (proto: pb.FileDescriptorProto): ParsedProtoFile => ({
   proto,
   positions: new Map(),
   options: new Map(),
@@ -70,13 +70,13 @@ export const parsedFile = (proto: pb.FileDescriptorProto): ParsedFile => ({
 
 export const mapEntryName = (field: string): string => `${protoCamelCase(`_${field}`)}Entry`;
 
-export class Grammar extends Tokens {
+export class ProtoFileParser extends ProtoTokenizer {
   readonly #proto = create(pb.FileDescriptorProtoSchema);
-  readonly #parsed = parsedFile(this.#proto);
+  readonly #parsed = toParsedProtoFile(this.#proto);
   #scope = '';
   #depth = 0;
 
-  file(): ParsedFile {
+  file(): ParsedProtoFile {
     const proto = this.#proto;
     if (this.token === 'syntax' || this.token === 'edition') this.#syntax();
     this.#statements(proto, '', () => {
@@ -118,7 +118,7 @@ export class Grammar extends Tokens {
     this.expect(';');
   }
 
-  #statements(owner: Declaration | undefined, end: '}' | '', statement: () => void): void {
+  #statements(owner: ProtoDeclaration | undefined, end: '}' | '', statement: () => void): void {
     if (end === '}') this.expect('{');
     while (!this.accept(end)) {
       if (this.token === '') this.expected('"}"');
@@ -129,7 +129,7 @@ export class Grammar extends Tokens {
     }
   }
 
-  #declare<T extends Declaration & { name: string }>(list: T[], declaration: T): T {
+  #declare<T extends ProtoDeclaration & { name: string }>(list: T[], declaration: T): T {
     this.#parsed.positions.set(declaration, this.at);
     declaration.name = this.identifier();
     list.push(declaration);
@@ -161,8 +161,9 @@ export class Grammar extends Tokens {
 
   #message(message: pb.DescriptorProto): void {
     const scope = this.#scope;
-    if (++this.#depth > NESTING_MAX) this.fail(`messages are nested more than ${NESTING_MAX} deep`);
-    this.#scope = joined(scope, message.name);
+    if (++this.#depth > PROTO_NESTING_MAX)
+      this.fail(`messages are nested more than ${PROTO_NESTING_MAX} deep`);
+    this.#scope = joinDottedName(scope, message.name);
     this.#statements(message, '}', () => {
       if (this.accept('oneof')) {
         const oneofIndex = message.oneofDecl.length;
@@ -292,7 +293,7 @@ export class Grammar extends Tokens {
   }
 
   /** Parses a range of numbers. `past` is 1 for a message, whose ranges exclude their end, and 0 for an enum. */
-  #range(max: number, past: number): Range {
+  #range(max: number, past: number): ProtoNumberRange {
     const start = this.integer();
     if (!this.accept('to')) return { start, end: start + past };
     return { start, end: (this.accept('max') ? max : this.integer()) + past };
@@ -304,14 +305,14 @@ export class Grammar extends Tokens {
     return items;
   }
 
-  #brackets(owners: Declaration[]): void {
+  #brackets(owners: ProtoDeclaration[]): void {
     if (!this.accept('[')) return;
     for (const option of this.#list(() => this.#option(1)))
       for (const owner of owners) this.#addOption(owner, option);
     this.expect(']');
   }
 
-  #addOption(owner: Declaration, option: Option): void {
+  #addOption(owner: ProtoDeclaration, option: ParsedProtoOption): void {
     const { options, defaults } = this.#parsed;
     const { at, name, value } = option;
     this.spend(1);
@@ -330,9 +331,10 @@ export class Grammar extends Tokens {
     else options.set(owner, { scope: this.#scope, list: [option] });
   }
 
-  #option(depth: number): Option {
+  #option(depth: number): ParsedProtoOption {
     const { at } = this;
-    if (depth > NESTING_MAX) this.fail(`the option is nested more than ${NESTING_MAX} deep`);
+    if (depth > PROTO_NESTING_MAX)
+      this.fail(`the option is nested more than ${PROTO_NESTING_MAX} deep`);
     const isExtension = this.accept('(');
     if (!isExtension) this.#splitAtDot();
     const name = isExtension ? this.dottedName() : this.identifier();
@@ -349,10 +351,11 @@ export class Grammar extends Tokens {
   }
 
   /** Parses an option's value: a literal, or a message in Protobuf's text format, such as `{ a: 1 }`. */
-  #optionValue(depth: number): Option['value'] {
-    if (depth > NESTING_MAX) this.fail(`the option is nested more than ${NESTING_MAX} deep`);
+  #optionValue(depth: number): ParsedProtoOption['value'] {
+    if (depth > PROTO_NESTING_MAX)
+      this.fail(`the option is nested more than ${PROTO_NESTING_MAX} deep`);
     if (this.token !== '{' && this.token !== '<') return this.literal();
-    const fields: Option[] = [];
+    const fields: ParsedProtoOption[] = [];
     for (const end = this.next() === '{' ? '}' : '>'; !this.accept(end);) {
       const { at } = this;
       const isExtension = this.accept('[');

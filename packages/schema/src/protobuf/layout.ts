@@ -7,7 +7,7 @@ import { FeatureSet_FieldPresence as Presence } from '@bufbuild/protobuf/wkt';
 import { scalarName, wireTypeOf } from './scalars.ts';
 import type { ScalarName } from './scalars.ts';
 
-export interface Field {
+export interface ProtoFieldLayout {
   /** The field's descriptor. For the key or value of a map entry, it is that of the map field. */
   readonly desc: DescField | DescExtension;
   /** The name of an extension is its full name in brackets. */
@@ -17,20 +17,20 @@ export interface Field {
   /** The field's scalar type. An enum counts as `int32`, and a message as `bytes`. */
   readonly scalar: ScalarName;
   readonly enum: DescEnum | undefined;
-  readonly message: MessageLayout | undefined;
+  readonly message: ProtoMessageLayout | undefined;
   readonly label: 'implicit' | 'optional' | 'required' | 'repeated' | 'map';
 }
 
-export class MessageLayout {
+export class ProtoMessageLayout {
   /** The message's descriptor. Undefined for the implicit key-value message of a map field. */
   readonly desc: DescMessage | undefined;
   readonly name: string;
-  readonly fields: Field[] = [];
-  readonly required: Field[] = [];
-  readonly byNumber: Map<number, Field> = new Map();
+  readonly fields: ProtoFieldLayout[] = [];
+  readonly required: ProtoFieldLayout[] = [];
+  readonly byNumber: Map<number, ProtoFieldLayout> = new Map();
   /** The message's fields, each under both its .proto name and its JSON name. */
-  readonly byName: Map<string, Field> = new Map();
-  readonly extensionRanges: readonly Range[];
+  readonly byName: Map<string, ProtoFieldLayout> = new Map();
+  readonly extensionRanges: readonly ProtoNumberRange[];
 
   constructor(desc?: DescMessage) {
     this.desc = desc;
@@ -38,7 +38,7 @@ export class MessageLayout {
     this.extensionRanges = desc?.proto.extensionRange.toSorted((a, b) => a.start - b.start) ?? [];
   }
 
-  add(field: Field, jsonName: string = field.name): void {
+  add(field: ProtoFieldLayout, jsonName: string = field.name): void {
     this.fields.push(field);
     if (field.label === 'required') this.required.push(field);
     this.byNumber.set(field.number, field);
@@ -47,15 +47,15 @@ export class MessageLayout {
   }
 }
 
-export type MessageLayouts = ReadonlyMap<string, MessageLayout>;
+export type ProtoMessageLayouts = ReadonlyMap<string, ProtoMessageLayout>;
 
 /** Returns the messages of a file and of all that it imports, by full name. */
-export function layoutsOf(root: DescFile): MessageLayouts {
+export function protoMessageLayoutsOf(root: DescFile): ProtoMessageLayouts {
   const files = new Set([root]);
   for (const file of files) for (const imported of file.dependencies) files.add(imported);
   const types = [...files].flatMap((file) => [...nestedTypes(file)]);
   const messages = types.filter((type) => type.kind === 'message');
-  const layouts = new Map(messages.map((desc) => [desc.typeName, new MessageLayout(desc)]));
+  const layouts = new Map(messages.map((desc) => [desc.typeName, new ProtoMessageLayout(desc)]));
   const extensions = types.filter((type) => type.kind === 'extension');
   for (const desc of [...messages.flatMap(({ fields }) => fields), ...extensions]) {
     const owner = desc.kind === 'field' ? desc.parent : desc.extendee;
@@ -64,15 +64,15 @@ export function layoutsOf(root: DescFile): MessageLayouts {
   return layouts;
 }
 
-function fieldOf(desc: DescField | DescExtension, layouts: MessageLayouts): Field {
+function fieldOf(desc: DescField | DescExtension, layouts: ProtoMessageLayouts): ProtoFieldLayout {
   const isGroup = 'delimitedEncoding' in desc && desc.delimitedEncoding;
   const field = (
     name: string,
     number: number,
-    label: Field['label'],
-    of: ScalarType | DescEnum | MessageLayout,
-  ): Field => {
-    const message = of instanceof MessageLayout ? of : undefined;
+    label: ProtoFieldLayout['label'],
+    of: ScalarType | DescEnum | ProtoMessageLayout,
+  ): ProtoFieldLayout => {
+    const message = of instanceof ProtoMessageLayout ? of : undefined;
     const scalar = typeof of === 'number' ? scalarName(of) : message ? 'bytes' : 'int32';
     const wireType = isGroup ? WireType.StartGroup : wireTypeOf(scalar);
     return {
@@ -97,7 +97,7 @@ function fieldOf(desc: DescField | DescExtension, layouts: MessageLayouts): Fiel
       type,
     );
   }
-  const entry = new MessageLayout();
+  const entry = new ProtoMessageLayout();
   entry.add(field('key', 1, 'implicit', desc.mapKey));
   entry.add(field('value', 2, 'implicit', type));
   return field(name, desc.number, 'map', entry);
@@ -109,15 +109,16 @@ const LABELS = {
   [Presence.LEGACY_REQUIRED]: 'required',
 } as const;
 
-export const isList = ({ label }: Field): boolean => label === 'repeated' || label === 'map';
+export const isRepeatedProtoField = ({ label }: ProtoFieldLayout): boolean =>
+  label === 'repeated' || label === 'map';
 
-export const isPackable = ({ label, scalar }: Field): boolean =>
+export const isPackable = ({ label, scalar }: ProtoFieldLayout): boolean =>
   label === 'repeated' && scalar !== 'bytes' && scalar !== 'string';
 
-export const typeNameOf = (field: Field): string =>
+export const protoFieldTypeName = (field: ProtoFieldLayout): string =>
   field.label === 'map' ? 'map' : (field.message?.name ?? field.enum?.typeName ?? field.scalar);
 
-export const joined = (parent: string, name: string): string =>
+export const joinDottedName = (parent: string, name: string): string =>
   parent === '' ? name : `${parent}.${name}`;
 
 const enumNumbers = new WeakMap<DescEnum, Map<string, number>>();
@@ -129,12 +130,12 @@ export function enumNumber(desc: DescEnum, name: string): number | undefined {
 }
 
 /** A range of field or enum numbers. `end` is exclusive. */
-export interface Range {
+export interface ProtoNumberRange {
   readonly start: number;
   readonly end: number;
 }
 
-export function isInRanges(sorted: readonly Range[], number: number): boolean {
+export function isInRanges(sorted: readonly ProtoNumberRange[], number: number): boolean {
   let low = 0;
   for (let high = sorted.length; low < high;) {
     const middle = (low + high) >>> 1;
@@ -154,11 +155,11 @@ export const messageIndexesOf = ({ parent, file, proto }: DescMessage): number[]
  * Finds the message type that a payload's message indexes (Confluent's wire format) point to. There
  * may be two candidates, because only some serializers count the implicit entry types of maps.
  */
-export function messagesAt(
+export function protoMessagesAtIndexes(
   file: DescFile,
-  layouts: MessageLayouts,
+  layouts: ProtoMessageLayouts,
   indexes: readonly number[],
-): MessageLayout[] {
+): ProtoMessageLayout[] {
   let counted = file.messages[indexes[0] ?? 0];
   let uncounted = counted;
   for (const index of indexes.slice(1)) {

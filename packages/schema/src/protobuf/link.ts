@@ -5,17 +5,22 @@ import {
   FieldDescriptorProto_Label as Label,
   FieldDescriptorProto_Type as Type,
 } from '@bufbuild/protobuf/wkt';
-import { CONFLUENT_META, builtInFileOf } from './built-in.ts';
-import { FIELD_NUMBER_MAX, NESTING_MAX } from './grammar.ts';
-import type { Declaration, ParsedFile } from './grammar.ts';
-import { isInRanges, joined } from './layout.ts';
-import type { Range } from './layout.ts';
-import { fromLiteral, scalarName, toLiteral, unescaped } from './scalars.ts';
-import { DOTTED_NAME, IDENTIFIER, NAME_LENGTH_MAX } from './tokens.ts';
-import type { FailAt } from './tokens.ts';
-import type { SpendSteps } from './values.ts';
+import { CONFLUENT_PROTO_META_OPTIONS, builtInProtoFileOf } from './built-in.ts';
+import { FIELD_NUMBER_MAX, PROTO_NESTING_MAX } from './grammar.ts';
+import type { ProtoDeclaration, ParsedProtoFile } from './grammar.ts';
+import { isInRanges, joinDottedName } from './layout.ts';
+import type { ProtoNumberRange } from './layout.ts';
+import {
+  scalarFromProtoLiteral,
+  scalarName,
+  scalarToProtoLiteral,
+  unescapeProtoString,
+} from './scalars.ts';
+import { DOTTED_NAME, IDENTIFIER, PROTO_NAME_LENGTH_MAX } from './tokens.ts';
+import type { ThrowSchemaErrorAt } from './tokens.ts';
+import type { SpendWorkBudget } from './values.ts';
 
-type Named = Exclude<Declaration, pb.DescriptorProto_ExtensionRange | pb.FileDescriptorProto>;
+type Named = Exclude<ProtoDeclaration, pb.DescriptorProto_ExtensionRange | pb.FileDescriptorProto>;
 
 interface Definition<T = Named> {
   readonly declared: T;
@@ -25,21 +30,21 @@ interface Definition<T = Named> {
 }
 
 /** The declarations of a schema and of its imports, by full name. */
-export type Definitions = Map<string, Definition>;
+export type ProtoSymbolTable = Map<string, Definition>;
 
 const NO_MAP_KEYS = [Type.FLOAT, Type.DOUBLE, Type.BYTES];
 
 /** Looks for a name in its scope, and then in each scope around that. */
-export function lookUpInScopes<T>(
+export function lookUpProtoNameInScopes<T>(
   name: string,
   scope: string,
-  spend: SpendSteps,
+  spend: SpendWorkBudget,
   find: (fullName: string) => T | undefined,
 ): T | undefined {
   if (name.startsWith('.')) return find(name.slice(1));
   for (let at = scope; ; at = at.slice(0, Math.max(at.lastIndexOf('.'), 0))) {
     spend((at.length + name.length) / 256);
-    const found = find(joined(at, name));
+    const found = find(joinDottedName(at, name));
     if (found !== undefined || at === '') return found;
   }
 }
@@ -49,22 +54,22 @@ export const isFieldSet = <T extends object>(declared: T, field: keyof T): boole
   Object.hasOwn(declared, field);
 
 interface LinkDeps {
-  readonly definitions: Definitions;
+  readonly definitions: ProtoSymbolTable;
   /** The files whose types this one may use. */
   readonly visible: ReadonlySet<string>;
   /** Adds a missing import of a built-in file, such as google/protobuf/timestamp.proto, to the schema. */
   readonly addImport: (path: string) => void;
   readonly strict: boolean;
-  readonly spend: SpendSteps;
-  readonly failAt: FailAt;
+  readonly spend: SpendWorkBudget;
+  readonly failAt: ThrowSchemaErrorAt;
 }
 
-export class Linker {
-  readonly #file: ParsedFile;
+export class ProtoLinker {
+  readonly #file: ParsedProtoFile;
   readonly #deps: LinkDeps;
   readonly #own: Definition[] = [];
 
-  constructor(file: ParsedFile, deps: LinkDeps) {
+  constructor(file: ParsedProtoFile, deps: LinkDeps) {
     this.#file = file;
     this.#deps = deps;
   }
@@ -98,19 +103,22 @@ export class Linker {
     const { proto, options } = this.#file;
     const isDeclared = (name: string): boolean =>
       definitions.has(name) ||
-      lookUpInScopes(name, proto.package, spend, (full) => definitions.get(full)) !== undefined;
+      lookUpProtoNameInScopes(name, proto.package, spend, (full) => definitions.get(full)) !==
+        undefined;
     return [proto, ...this.#own.map(({ declared }) => declared)].some(
       (owner) =>
         options
           .get(owner)
-          ?.list.some(({ name }) => CONFLUENT_META.name.test(name) && !isDeclared(name)) ??
-        (owner.options?.$unknown?.some(({ no }) => no === CONFLUENT_META.number) &&
-          !definitions.has(`${owner.options.$typeName}.${CONFLUENT_META.number}`)),
+          ?.list.some(
+            ({ name }) => CONFLUENT_PROTO_META_OPTIONS.name.test(name) && !isDeclared(name),
+          ) ??
+        (owner.options?.$unknown?.some(({ no }) => no === CONFLUENT_PROTO_META_OPTIONS.number) &&
+          !definitions.has(`${owner.options.$typeName}.${CONFLUENT_PROTO_META_OPTIONS.number}`)),
     );
   }
 
   #fail(declared: Named, message: string): never {
-    const name = JSON.stringify(declared.name.slice(0, NAME_LENGTH_MAX));
+    const name = JSON.stringify(declared.name.slice(0, PROTO_NAME_LENGTH_MAX));
     return this.#deps.failAt(this.#file.positions.get(declared), `${name} ${message}`);
   }
 
@@ -118,11 +126,15 @@ export class Linker {
     const { definitions, spend } = this.#deps;
     for (const declared of lists.flat()) {
       spend('typeName' in declared ? 6 : 'reservedName' in declared ? 16 : 1);
-      const name = joined(scope, declared.name);
+      const name = joinDottedName(scope, declared.name);
       if (!IDENTIFIER.test(declared.name)) this.#fail(declared, 'is no valid name');
-      if (name.length >= NAME_LENGTH_MAX)
-        this.#fail(declared, `must have a full name of less than ${NAME_LENGTH_MAX} characters`);
-      if (depth > NESTING_MAX + 1) this.#fail(declared, `is nested more than ${NESTING_MAX} deep`);
+      if (name.length >= PROTO_NAME_LENGTH_MAX)
+        this.#fail(
+          declared,
+          `must have a full name of less than ${PROTO_NAME_LENGTH_MAX} characters`,
+        );
+      if (depth > PROTO_NESTING_MAX + 1)
+        this.#fail(declared, `is nested more than ${PROTO_NESTING_MAX} deep`);
       if (definitions.has(name))
         this.#fail(declared, `is already defined in ${scope || 'the top scope'}`);
       const definition = { declared, name, scope, file: this.#file.proto.name };
@@ -144,13 +156,15 @@ export class Linker {
     scope: string,
   ): Definition<pb.DescriptorProto | pb.EnumDescriptorProto> {
     const { definitions, visible, spend } = this.#deps;
-    const type = lookUpInScopes(name, scope, spend, (fullName) => {
+    const type = lookUpProtoNameInScopes(name, scope, spend, (fullName) => {
       const found = definitions.get(fullName);
       return found && 'reservedName' in found.declared && visible.has(found.file)
         ? { ...found, declared: found.declared }
         : undefined;
     });
-    const builtIn = type ? undefined : lookUpInScopes(name, scope, spend, builtInFileOf);
+    const builtIn = type
+      ? undefined
+      : lookUpProtoNameInScopes(name, scope, spend, builtInProtoFileOf);
     if (builtIn !== undefined && !visible.has(builtIn)) {
       this.#deps.addImport(builtIn);
       return this.#resolve(user, name, scope);
@@ -159,7 +173,7 @@ export class Linker {
       type ??
       this.#fail(
         user,
-        `uses the type ${name.slice(0, NAME_LENGTH_MAX)}, which is neither defined nor imported`,
+        `uses the type ${name.slice(0, PROTO_NAME_LENGTH_MAX)}, which is neither defined nor imported`,
       )
     );
   }
@@ -238,18 +252,18 @@ export class Linker {
     const literal =
       written ??
       (field.type === Type.BYTES
-        ? unescaped(field.defaultValue)
-        : field.defaultValue.slice(0, NAME_LENGTH_MAX));
+        ? unescapeProtoString(field.defaultValue)
+        : field.defaultValue.slice(0, PROTO_NAME_LENGTH_MAX));
     const scalar = scalarName(field.type);
     this.#deps.spend((values?.length ?? 0) / 64 + (literal?.length ?? 0) / 16);
     const value = values
       ? values.find(({ name }) => name === literal)?.name
       : literal
-        ? fromLiteral(scalar, literal)
+        ? scalarFromProtoLiteral(scalar, literal)
         : undefined;
     if (value === undefined) this.#fail(field, 'has a default that does not fit its type');
     field.defaultValue =
-      typeof value === 'string' ? value : toLiteral(scalar, value).replaceAll('"', '');
+      typeof value === 'string' ? value : scalarToProtoLiteral(scalar, value).replaceAll('"', '');
   }
 
   #message(message: pb.DescriptorProto): void {
@@ -316,7 +330,7 @@ export class Linker {
   #numbers(
     owner: pb.DescriptorProto | pb.EnumDescriptorProto,
     members: (Named & { number: number })[],
-    ranges: Range[],
+    ranges: ProtoNumberRange[],
     mayRepeat: boolean,
   ): void {
     ranges.sort((a, b) => a.start - b.start);

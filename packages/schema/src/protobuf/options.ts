@@ -4,33 +4,48 @@ import type { DescMessage, Message } from '@bufbuild/protobuf';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import { file_google_protobuf_descriptor } from '@bufbuild/protobuf/wkt';
 import { assert } from '@relevo/base/assert';
-import { findingText, SchemaError } from '../schema.ts';
-import { checkPayload } from './check.ts';
-import type { Declaration, Option, ParsedFile } from './grammar.ts';
-import { enumNumber, isList, joined, layoutsOf, typeNameOf } from './layout.ts';
-import type { Field, MessageLayout, MessageLayouts } from './layout.ts';
-import { lookUpInScopes } from './link.ts';
-import { fromLiteral, toLiteral } from './scalars.ts';
-import type { FailAt } from './tokens.ts';
-import { bytesOf, isZero, readFields, writeNested, writeScalar, zeroOf } from './values.ts';
-import type { SpendSteps } from './values.ts';
+import { schemaFindingText, SchemaError } from '../schema.ts';
+import { checkProtobufPayload } from './check.ts';
+import type { ProtoDeclaration, ParsedProtoOption, ParsedProtoFile } from './grammar.ts';
+import {
+  enumNumber,
+  isRepeatedProtoField,
+  joinDottedName,
+  protoMessageLayoutsOf,
+  protoFieldTypeName,
+} from './layout.ts';
+import type { ProtoFieldLayout, ProtoMessageLayout, ProtoMessageLayouts } from './layout.ts';
+import { lookUpProtoNameInScopes } from './link.ts';
+import { scalarFromProtoLiteral, scalarToProtoLiteral } from './scalars.ts';
+import type { ThrowSchemaErrorAt } from './tokens.ts';
+import {
+  protoScalarBytes,
+  isProtoZeroValue,
+  readProtobufFields,
+  writeNestedProtoMessage,
+  writeScalar,
+  protoFieldZeroValue,
+} from './values.ts';
+import type { SpendWorkBudget } from './values.ts';
 
-export const DESCRIPTOR_LAYOUTS: MessageLayouts = layoutsOf(file_google_protobuf_descriptor);
+export const DESCRIPTOR_LAYOUTS: ProtoMessageLayouts = protoMessageLayoutsOf(
+  file_google_protobuf_descriptor,
+);
 
 function optionsType(
-  owner: Declaration,
-  layouts: MessageLayouts | undefined,
-): [DescMessage, MessageLayout] {
+  owner: ProtoDeclaration,
+  layouts: ProtoMessageLayouts | undefined,
+): [DescMessage, ProtoMessageLayout] {
   const standard = DESCRIPTOR_LAYOUTS.get(owner.$typeName)?.byName.get('options')?.message;
   assert(standard?.desc !== undefined, 'every declaration can have options');
   return [standard.desc, layouts?.get(standard.name) ?? standard];
 }
 
-const isCustom = ({ isExtension, value }: Option): boolean =>
+const isCustom = ({ isExtension, value }: ParsedProtoOption): boolean =>
   isExtension || (Array.isArray(value) && value.some(isCustom));
 
 /** Splits a `features` option into its fields, because it can hold both standard and custom features. */
-const singleFields = (option: Option): Option[] =>
+const singleFields = (option: ParsedProtoOption): ParsedProtoOption[] =>
   option.name === 'features' &&
   !option.isExtension &&
   Array.isArray(option.value) &&
@@ -39,20 +54,27 @@ const singleFields = (option: Option): Option[] =>
     : [option];
 
 /** Stores parsed options in the descriptors: the standard options if `layouts` is undefined, else the custom ones. */
-export function setOptions(
-  file: ParsedFile,
-  layouts: MessageLayouts | undefined,
-  spend: SpendSteps,
-  failAt: FailAt,
+export function setProtoOptions(
+  file: ParsedProtoFile,
+  layouts: ProtoMessageLayouts | undefined,
+  spend: SpendWorkBudget,
+  failAt: ThrowSchemaErrorAt,
 ): void {
   const writer = new BinaryWriter();
   /** Tracks the option fields already set, to refuse duplicates. Fields of a oneof share one entry. */
-  type Seen = Map<object, { field: Field; inner: Seen }>;
-  const write = (layout: MessageLayout, options: Option[], scope: string, seen: Seen): void => {
+  type Seen = Map<object, { field: ProtoFieldLayout; inner: Seen }>;
+  const write = (
+    layout: ProtoMessageLayout,
+    options: ParsedProtoOption[],
+    scope: string,
+    seen: Seen,
+  ): void => {
     for (const { at, name, isExtension, value } of options) {
       spend(1 + value.length / 64);
       const field = isExtension
-        ? lookUpInScopes(name, scope, spend, (fullName) => layout.byName.get(`[${fullName}]`))
+        ? lookUpProtoNameInScopes(name, scope, spend, (fullName) =>
+            layout.byName.get(`[${fullName}]`),
+          )
         : (layout.byName.get(name) ?? layout.byName.get(name.toLowerCase()));
       if (field === undefined)
         failAt(
@@ -60,22 +82,24 @@ export function setOptions(
           `the option ${name} is not declared for ${layout.name}${isExtension ? '; import its file' : ''}`,
         );
       const { message } = field;
-      const earlier = isList(field) ? undefined : seen.get(field.desc.oneof ?? field);
+      const earlier = isRepeatedProtoField(field) ? undefined : seen.get(field.desc.oneof ?? field);
       if (earlier && (!message || earlier.field !== field))
         failAt(at, `the option ${earlier.field.name} is already set`);
       const inner: Seen = earlier?.inner ?? new Map();
       seen.set(field.desc.oneof ?? field, { field, inner });
       const mistyped = (): never =>
-        failAt(at, `the option ${name} must be of the type ${typeNameOf(field)}`);
+        failAt(at, `the option ${name} must be of the type ${protoFieldTypeName(field)}`);
       if (Array.isArray(value))
-        writeNested(writer, field, () => write(message ?? mistyped(), value, scope, inner));
+        writeNestedProtoMessage(writer, field, () =>
+          write(message ?? mistyped(), value, scope, inner),
+        );
       else if (message !== undefined) mistyped();
       else {
         const named = field.enum && enumNumber(field.enum, String(value));
         writeScalar(
           writer.tag(field.number, field.wireType),
           field,
-          named ?? fromLiteral(field.scalar, value) ?? mistyped(),
+          named ?? scalarFromProtoLiteral(field.scalar, value) ?? mistyped(),
         );
       }
     }
@@ -87,14 +111,14 @@ export function setOptions(
     if (chosen.length === 0) continue;
     const [desc, layout] = optionsType(owner, layouts);
     spend(4);
-    write(layout, chosen, joined(file.proto.package, scope), new Map());
+    write(layout, chosen, joinDottedName(file.proto.package, scope), new Map());
     const target: { options?: Message | undefined } = owner;
     mergeFromBinary(desc, (target.options ??= create(desc)), writer.finish());
   }
 }
 
 /** Stores Protobuf options, and skips invalid ones. Invalid `features` still throw, as they affect the encoding. */
-export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt) => {
+export const setValidProtoOptions: typeof setProtoOptions = (file, layouts, spend, failAt) => {
   for (const [owner, { scope, list }] of file.options)
     for (const option of list) {
       const options = new Map([[owner, { scope, list: [option] }]]);
@@ -102,7 +126,7 @@ export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt)
       spend(1);
       try {
         // Report errors at position 0: finding the line is slow, and the `catch` drops most errors.
-        setOptions({ ...file, options }, layouts, spend, (_, cause) => failAt(0, cause));
+        setProtoOptions({ ...file, options }, layouts, spend, (_, cause) => failAt(0, cause));
       } catch (error) {
         if (!(error instanceof SchemaError) || option.name === 'features') throw error;
       }
@@ -110,11 +134,11 @@ export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt)
 };
 
 /** Returns each option as `name = value`, in the order of the field numbers. */
-export function optionTexts(
-  owner: Declaration,
+export function protoOptionTexts(
+  owner: ProtoDeclaration,
   scope: string,
-  layouts: MessageLayouts,
-  spend: SpendSteps,
+  layouts: ProtoMessageLayouts,
+  spend: SpendWorkBudget,
 ): string[] {
   if (owner.options === undefined) return [];
   const fail = (message: string): never => {
@@ -122,24 +146,24 @@ export function optionTexts(
       `the options of ${'dependency' in owner ? 'the file' : 'name' in owner ? owner.name : scope}: ${message}`,
     );
   };
-  const entries = (layout: MessageLayout, bytes: Uint8Array): [Field, string][] => {
-    const found = readFields(layout, bytes, spend, fail);
+  const entries = (layout: ProtoMessageLayout, bytes: Uint8Array): [ProtoFieldLayout, string][] => {
+    const found = readProtobufFields(layout, bytes, spend, fail);
     const isEntry = layout.desc === undefined;
     return (
       isEntry ? layout.fields : [...found.keys()].sort((a, b) => a.number - b.number)
     ).flatMap((field) => {
-      const texts = (found.get(field) ?? [zeroOf(field)])
-        .filter((value) => isEntry || field.label !== 'implicit' || !isZero(value))
+      const texts = (found.get(field) ?? [protoFieldZeroValue(field)])
+        .filter((value) => isEntry || field.label !== 'implicit' || !isProtoZeroValue(value))
         .map((value) => {
           const text = field.message
             ? [
                 '{',
-                ...entries(field.message, bytesOf(value)).map(
+                ...entries(field.message, protoScalarBytes(value)).map(
                   ([inner, item]) => `${textFormatName(inner)}: ${item}`,
                 ),
                 '}',
               ].join(' ')
-            : (field.enum?.value[Number(value)]?.name ?? toLiteral(field.scalar, value));
+            : (field.enum?.value[Number(value)]?.name ?? scalarToProtoLiteral(field.scalar, value));
           spend((field.name.length + text.length) / 64);
           return text;
         });
@@ -148,14 +172,14 @@ export function optionTexts(
         field.label === 'map'
           ? [...new Map(texts.map((text) => [MAP_KEY.exec(text)?.[0], text])).values()].sort()
           : texts;
-      return kept.map((text): [Field, string] => [field, text]);
+      return kept.map((text): [ProtoFieldLayout, string] => [field, text]);
     });
   };
   const [desc, layout] = optionsType(owner, layouts);
   spend(4);
   const bytes = toBinary(desc, owner.options);
-  const finding = checkPayload(layout, bytes, 'writer');
-  if (finding !== undefined) fail(findingText(finding));
+  const finding = checkProtobufPayload(layout, bytes, 'writer');
+  if (finding !== undefined) fail(schemaFindingText(finding));
   if (owner.options.uninterpretedOption.length > 0) fail('uninterpreted options are not supported');
   return entries(layout, bytes).map(([field, text]) => {
     if (field.desc.kind === 'field') return `${field.name} = ${text}`;
@@ -163,14 +187,15 @@ export function optionTexts(
     // name in an inner scope would otherwise shadow this one.
     const { typeName } = field.desc;
     const isHidden =
-      lookUpInScopes(typeName, scope, spend, (name) => layout.byName.get(`[${name}]`)) !== field;
+      lookUpProtoNameInScopes(typeName, scope, spend, (name) => layout.byName.get(`[${name}]`)) !==
+      field;
     return `(${isHidden ? '.' : ''}${typeName}) = ${text}`;
   });
 }
 
 const MAP_KEY = /^\{ key: (?:"(?:[^"\\]|\\.)*"|\S+)/;
 
-const textFormatName = ({ name, wireType, desc }: Field): string =>
+const textFormatName = ({ name, wireType, desc }: ProtoFieldLayout): string =>
   wireType === WireType.StartGroup && desc.message?.name.toLowerCase() === name
     ? desc.message.name
     : name;

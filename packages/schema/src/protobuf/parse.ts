@@ -1,31 +1,37 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '@relevo/base/assert';
-import { repairMissingIndexes } from '../framing.ts';
+import { repairMissingProtobufIndexes } from '../framing.ts';
 import { SCHEMA_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
-import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
-import { checkPayload, likelyMessages } from './check.ts';
-import { Comparison } from './compatibility.ts';
-import { compile, messageNamed, serialize } from './compile.ts';
-import type { Compiled } from './compile.ts';
-import { JsonDecoder, JsonEncoder } from './json.ts';
-import { messageIndexesOf, messagesAt } from './layout.ts';
-import type { MessageLayout } from './layout.ts';
-import { Printer } from './print.ts';
-import { fail } from './values.ts';
+import type {
+  SchemaFinding,
+  SchemaParseOptions,
+  SchemaPayload,
+  Schema,
+  SchemaSource,
+} from '../schema.ts';
+import { checkProtobufPayload, likelyProtobufMessageTypes } from './check.ts';
+import { ProtobufSchemaComparison } from './compatibility.ts';
+import { compileProtoSchema, findProtoMessageByName, serializeFileDescriptor } from './compile.ts';
+import type { CompiledProtoSchema } from './compile.ts';
+import { ProtobufToJsonDecoder, JsonToProtobufEncoder } from './json.ts';
+import { messageIndexesOf, protoMessagesAtIndexes } from './layout.ts';
+import type { ProtoMessageLayout } from './layout.ts';
+import { ProtoSchemaPrinter } from './print.ts';
+import { throwPayloadError } from './values.ts';
 
 /** Takes .proto text or a FileDescriptorProto in base64. Throws a `SchemaError`. */
-export function parseProtobuf(source: SchemaSource, options?: ParseOptions): Schema {
-  const compiled = (text: string): Compiled => {
+export function parseProtobuf(source: SchemaSource, options?: SchemaParseOptions): Schema {
+  const compiled = (text: string): CompiledProtoSchema => {
     if (Buffer.byteLength(text) > SCHEMA_BYTES_MAX)
       throw new SchemaError(
         `the schema or its canonical text has more than ${SCHEMA_BYTES_MAX} bytes`,
       );
-    return compile({ ...source, text }, options?.strict);
+    return compileProtoSchema({ ...source, text }, options?.strict);
   };
   try {
     const given = compiled(source.text);
-    const canonical = new Printer(given, 'declared').file();
+    const canonical = new ProtoSchemaPrinter(given, 'declared').file();
     // The registry stores the canonical text, so compile that too, and check it against the limits.
     return new ProtobufSchema(canonical, canonical === source.text ? given : compiled(canonical));
   } catch (error) {
@@ -38,78 +44,86 @@ export function parseProtobuf(source: SchemaSource, options?: ParseOptions): Sch
 class ProtobufSchema implements Schema {
   readonly type = 'PROTOBUF';
   readonly canonical: string;
-  readonly #compiled: Compiled;
+  readonly #compiled: CompiledProtoSchema;
 
-  constructor(canonical: string, compiled: Compiled) {
+  constructor(canonical: string, compiled: CompiledProtoSchema) {
     this.canonical = canonical;
     this.#compiled = compiled;
   }
 
   normalized(): string {
-    return new Printer(this.#compiled, 'normalized').file();
+    return new ProtoSchemaPrinter(this.#compiled, 'normalized').file();
   }
 
   serialized(): string {
-    return serialize(this.#compiled.file);
+    return serializeFileDescriptor(this.#compiled.file);
   }
 
   recordName(message: readonly number[]): string | undefined {
     return this.#messages(message)[0]?.name;
   }
 
-  incompatibilities(writer: Schema): Finding[] {
+  incompatibilities(writer: Schema): SchemaFinding[] {
     return this.#compare(writer).incompatibilities;
   }
 
-  warnings(writer: Schema): Finding[] {
+  warnings(writer: Schema): SchemaFinding[] {
     return this.#compare(writer).warnings;
   }
 
-  check(payload: Payload): Finding | undefined {
-    const { bytes, message } = repairMissingIndexes(payload, this);
-    return checkPayload(likelyMessages(this.#messages(message), bytes)[0], bytes, 'writer');
+  check(payload: SchemaPayload): SchemaFinding | undefined {
+    const { bytes, message } = repairMissingProtobufIndexes(payload, this);
+    return checkProtobufPayload(
+      likelyProtobufMessageTypes(this.#messages(message), bytes)[0],
+      bytes,
+      'writer',
+    );
   }
 
-  checkRead(payload: Payload, writer: Schema): Finding | undefined {
-    const { bytes, message } = repairMissingIndexes(payload, writer);
+  checkRead(payload: SchemaPayload, writer: Schema): SchemaFinding | undefined {
+    const { bytes, message } = repairMissingProtobufIndexes(payload, writer);
     assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
-    const name = likelyMessages(writer.#messages(message), bytes)[0]?.name;
+    const name = likelyProtobufMessageTypes(writer.#messages(message), bytes)[0]?.name;
     const layout = this.#compiled.layouts.get(name ?? '');
     if (name !== undefined && layout === undefined)
       return { path: '', message: `the reader lacks the message ${name}` };
-    return checkPayload(layout, bytes, 'reader');
+    return checkProtobufPayload(layout, bytes, 'reader');
   }
 
-  toJson(payload: Payload, options?: { readonly asRow?: boolean }): string {
+  toJson(payload: SchemaPayload, options?: { readonly asRow?: boolean }): string {
     const finding = this.check(payload);
     if (finding !== undefined) throw new PayloadError(finding);
-    const { bytes, message } = repairMissingIndexes(payload, this);
-    const [layout, other] = likelyMessages(this.#messages(message), bytes);
+    const { bytes, message } = repairMissingProtobufIndexes(payload, this);
+    const [layout, other] = likelyProtobufMessageTypes(this.#messages(message), bytes);
     assert(layout !== undefined, 'a valid payload names a message');
     if (other !== undefined)
-      fail(
+      throwPayloadError(
         '',
         `it could be ${layout.name} or ${other.name}, because serializers differ in how they count maps: declare nested messages before maps`,
       );
-    return new JsonDecoder(this.#compiled.layouts, options?.asRow === true).message(layout, bytes);
+    return new ProtobufToJsonDecoder(this.#compiled.layouts, options?.asRow === true).message(
+      layout,
+      bytes,
+    );
   }
 
-  fromJson(json: string, message?: string): Payload {
+  fromJson(json: string, message?: string): SchemaPayload {
     const { layouts } = this.#compiled;
-    const layout = layouts.get(messageNamed(this.#compiled, message)?.typeName ?? '');
-    if (layout?.desc === undefined) fail('', `the schema has no message ${message ?? 'at all'}`);
+    const layout = layouts.get(findProtoMessageByName(this.#compiled, message)?.typeName ?? '');
+    if (layout?.desc === undefined)
+      throwPayloadError('', `the schema has no message ${message ?? 'at all'}`);
     return {
-      bytes: new JsonEncoder(layouts).encode(layout, json),
+      bytes: new JsonToProtobufEncoder(layouts).encode(layout, json),
       message: messageIndexesOf(layout.desc),
     };
   }
 
-  #messages(message: readonly number[]): MessageLayout[] {
-    return messagesAt(this.#compiled.file, this.#compiled.layouts, message);
+  #messages(message: readonly number[]): ProtoMessageLayout[] {
+    return protoMessagesAtIndexes(this.#compiled.file, this.#compiled.layouts, message);
   }
 
-  #compare(writer: Schema): Comparison {
+  #compare(writer: Schema): ProtobufSchemaComparison {
     assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
-    return new Comparison(this.#compiled, writer.#compiled);
+    return new ProtobufSchemaComparison(this.#compiled, writer.#compiled);
   }
 }

@@ -11,14 +11,14 @@ import {
   FieldDescriptorProto_Type as Type,
 } from '@bufbuild/protobuf/wkt';
 import { SchemaError } from '../schema.ts';
-import { schemaBudget } from './compile.ts';
-import type { Compiled } from './compile.ts';
+import { protoCompileBudget } from './compile.ts';
+import type { CompiledProtoSchema } from './compile.ts';
 import { FIELD_NUMBER_MAX, mapEntryName } from './grammar.ts';
-import type { Declaration } from './grammar.ts';
-import { joined } from './layout.ts';
+import type { ProtoDeclaration } from './grammar.ts';
+import { joinDottedName } from './layout.ts';
 import { isFieldSet } from './link.ts';
-import { optionTexts } from './options.ts';
-import { quoted, scalarName } from './scalars.ts';
+import { protoOptionTexts } from './options.ts';
+import { quoteProtoString, scalarName } from './scalars.ts';
 import { IDENTIFIER } from './tokens.ts';
 
 const VISIBILITIES = ['', 'local ', 'export '];
@@ -30,15 +30,15 @@ const isInOneof = (field: pb.FieldDescriptorProto): boolean =>
 const rangeText = (first: number, last: number, max: number): string =>
   first === last ? `${first}` : `${first} to ${last === max ? 'max' : last}`;
 
-export class Printer {
-  readonly #compiled: Compiled;
+export class ProtoSchemaPrinter {
+  readonly #compiled: CompiledProtoSchema;
   readonly #isNormalized: boolean;
-  readonly #spend = schemaBudget();
+  readonly #spend = protoCompileBudget();
   readonly #lines: string[] = [];
   #indent = '';
   #scope: string;
 
-  constructor(compiled: Compiled, order: 'declared' | 'normalized') {
+  constructor(compiled: CompiledProtoSchema, order: 'declared' | 'normalized') {
     this.#compiled = compiled;
     this.#isNormalized = order === 'normalized';
     this.#scope = compiled.file.proto.package;
@@ -59,7 +59,7 @@ export class Printer {
         : proto.weakDependency.includes(at)
           ? 'weak '
           : '';
-      this.#line(`import ${kind}${quoted(path)};`);
+      this.#line(`import ${kind}${quoteProtoString(path)};`);
     }
     this.#gap();
     for (const option of this.#options(proto)) this.#line(`option ${option};`);
@@ -97,16 +97,16 @@ export class Printer {
       : items;
   }
 
-  #options(owner: Declaration): string[] {
-    return optionTexts(owner, this.#scope, this.#compiled.layouts, this.#spend);
+  #options(owner: ProtoDeclaration): string[] {
+    return protoOptionTexts(owner, this.#scope, this.#compiled.layouts, this.#spend);
   }
 
-  #brackets(owner: Declaration, first: string[] = []): string {
+  #brackets(owner: ProtoDeclaration, first: string[] = []): string {
     const options = [...first, ...this.#options(owner)];
     return options.length === 0 ? '' : ` [${options.join(', ')}]`;
   }
 
-  #block(head: string, owner: Declaration | undefined, body: () => void): void {
+  #block(head: string, owner: ProtoDeclaration | undefined, body: () => void): void {
     this.#gap();
     this.#line(`${head} {`);
     this.#indent += '  ';
@@ -121,7 +121,7 @@ export class Printer {
     head = `${VISIBILITIES[message.visibility]}message ${message.name}`,
   ): void {
     const scope = this.#scope;
-    this.#scope = joined(scope, message.name);
+    this.#scope = joinDottedName(scope, message.name);
     this.#block(head, message, () => {
       this.#reserved(message, FIELD_NUMBER_MAX, 1);
       for (const range of this.#sorted(message.extensionRange, ({ start }) => start)) {
@@ -199,9 +199,9 @@ export class Printer {
     const first = [];
     if (isFieldSet(field, 'defaultValue'))
       first.push(
-        `default = ${type === Type.STRING ? quoted(defaultValue) : type === Type.BYTES ? `"${defaultValue}"` : defaultValue}`,
+        `default = ${type === Type.STRING ? quoteProtoString(defaultValue) : type === Type.BYTES ? `"${defaultValue}"` : defaultValue}`,
       );
-    if (jsonName !== protoCamelCase(name)) first.push(`json_name = ${quoted(jsonName)}`);
+    if (jsonName !== protoCamelCase(name)) first.push(`json_name = ${quoteProtoString(jsonName)}`);
     const rest = `= ${field.number}${this.#brackets(field, first)}`;
     const hasLabel =
       field.label !== Label.OPTIONAL ||
@@ -240,7 +240,7 @@ export class Printer {
     );
     const isBare = this.#compiled.file.proto.syntax === 'editions';
     const names = this.#sorted(owner.reservedName, String).map((name) =>
-      isBare && IDENTIFIER.test(name) ? name : quoted(name),
+      isBare && IDENTIFIER.test(name) ? name : quoteProtoString(name),
     );
     for (const list of [ranges, names])
       if (list.length > 0) this.#line(`reserved ${list.join(', ')};`);

@@ -30,7 +30,7 @@ export function wireTypeOf(scalar: ScalarName): WireType {
 }
 
 /** Returns a bigint for 64-bit types and a number for 32-bit types, or undefined if `value` is out of range. */
-export function integerOf(scalar: ScalarName, value: bigint): number | bigint | undefined {
+export function toProtoInteger(scalar: ScalarName, value: bigint): number | bigint | undefined {
   const bits = scalar.endsWith('64') ? 64 : 32;
   const isUnsigned = scalar.startsWith('uint') || scalar.startsWith('fixed');
   if (value !== (isUnsigned ? BigInt.asUintN(bits, value) : BigInt.asIntN(bits, value)))
@@ -38,10 +38,10 @@ export function integerOf(scalar: ScalarName, value: bigint): number | bigint | 
   return bits === 64 ? value : Number(value);
 }
 
-export const isWellFormed = (text: string): boolean => !/\p{Surrogate}/u.test(text);
+export const isWellFormedUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text);
 
 /** Formats a number. A float gets only the digits that it needs, so that 0.1 stays 0.1. */
-export function numberText(scalar: ScalarName, value: number): string {
+export function protoNumberText(scalar: ScalarName, value: number): string {
   for (let digits = 6; scalar === 'float' && value !== 0 && digits <= 9; digits++) {
     const short = Number(value.toPrecision(digits));
     if (Math.fround(short) === value) return String(short);
@@ -50,10 +50,13 @@ export function numberText(scalar: ScalarName, value: number): string {
 }
 
 /** A literal is a word or a number as it was written, or the bytes of a string. */
-export type Literal = string | Buffer;
+export type ProtoLiteral = string | Buffer;
 
 /** Returns undefined if the literal is no value of the type. */
-export function fromLiteral(scalar: ScalarName, literal: Literal): Scalar | undefined {
+export function scalarFromProtoLiteral(
+  scalar: ScalarName,
+  literal: ProtoLiteral,
+): Scalar | undefined {
   if (typeof literal !== 'string') {
     if (scalar === 'bytes') return literal;
     return scalar === 'string' && isUtf8(literal) ? literal.toString() : undefined;
@@ -68,7 +71,7 @@ export function fromLiteral(scalar: ScalarName, literal: Literal): Scalar | unde
     .toLowerCase();
   if (scalar !== 'float' && scalar !== 'double') {
     return /^(\d+|0o[0-7]+|0x[\da-f]+)$/.test(digits)
-      ? integerOf(scalar, BigInt(sign) * BigInt(digits))
+      ? toProtoInteger(scalar, BigInt(sign) * BigInt(digits))
       : undefined;
   }
   const size = /^inf(inity)?$/.test(digits) ? Infinity : Number(digits.replace(/^([^x]+)f$/, '$1'));
@@ -76,17 +79,17 @@ export function fromLiteral(scalar: ScalarName, literal: Literal): Scalar | unde
   return scalar === 'float' ? Math.fround(sign * size) : sign * size;
 }
 
-export function toLiteral(scalar: ScalarName, value: Scalar): string {
+export function scalarToProtoLiteral(scalar: ScalarName, value: Scalar): string {
   if (typeof value === 'number')
-    return numberText(scalar, value).replace('Infinity', 'inf').toLowerCase();
-  if (typeof value === 'string') return quoted(value);
+    return protoNumberText(scalar, value).replace('Infinity', 'inf').toLowerCase();
+  if (typeof value === 'string') return quoteProtoString(value);
   if (typeof value !== 'object') return String(value);
   return `"${Buffer.from(value)
     .toString('latin1')
     .replace(/[^ -~]|["'\\]/g, octal)}"`;
 }
 
-export const quoted = (text: string): string =>
+export const quoteProtoString = (text: string): string =>
   `"${text
     .replace(/["\\]/g, '\\$&')
     .replaceAll('\n', '\\n')
@@ -99,7 +102,7 @@ const ESCAPE =
   /\\(?:([0-7]{1,3})|[xX]([\da-fA-F]{1,2})|((?:u[dD][89abAB][\da-fA-F]{2}\\)?u[\da-fA-F]{4}|U00(?:0[\da-fA-F]|10)[\da-fA-F]{4})|(.?))/g;
 
 /** Returns the bytes of what stands between quotes, or undefined if an escape is invalid. */
-export function unescaped(text: string): Buffer | undefined {
+export function unescapeProtoString(text: string): Buffer | undefined {
   const bytesOf = (unicode: string): string => Buffer.from(unicode).toString('latin1');
   let isValid = true;
   const bytes = bytesOf(text).replace(

@@ -3,13 +3,13 @@ import { isUint8Array } from 'node:util/types';
 import { ScalarType } from '@bufbuild/protobuf';
 import type { DescField, DescMessage } from '@bufbuild/protobuf';
 import { FeatureSet_FieldPresence as Presence, isWrapperDesc } from '@bufbuild/protobuf/wkt';
-import { DEPTH_MAX } from '../limits.ts';
-import { joined } from './layout.ts';
-import { integerOf, isWellFormed, scalarName } from './scalars.ts';
-import { fail } from './values.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
+import { joinDottedName } from './layout.ts';
+import { toProtoInteger, isWellFormedUnicode, scalarName } from './scalars.ts';
+import { throwPayloadError } from './values.ts';
 
 /** Returns how protobuf-es represents a field's value: a Struct as JSON, and a wrapper like Int32Value unboxed. */
-export function shapeOf({
+export function protobufEsFieldShape({
   message,
   scalar,
   parent,
@@ -28,45 +28,49 @@ export const isLongAsString = (field: DescField): boolean =>
   'longAsString' in field && field.longAsString;
 
 /** Throws unless the value fits the message. protobuf-es would silently drop unknown properties and coerce types. */
-export function validateMessage(
+export function validateProtobufMessage(
   desc: DescMessage,
   value: unknown,
   path: string,
   depth: number,
 ): void {
-  if (depth > DEPTH_MAX) fail(path, `messages are nested more than ${DEPTH_MAX} deep`);
+  if (depth > SCHEMA_NESTING_DEPTH_MAX)
+    throwPayloadError(path, `messages are nested more than ${SCHEMA_NESTING_DEPTH_MAX} deep`);
   if (!isPlain(value) || (value['$typeName'] ?? desc.typeName) !== desc.typeName)
-    fail(path, `expected ${desc.typeName}`);
+    throwPayloadError(path, `expected ${desc.typeName}`);
   for (const [name, item] of Object.entries(value)) {
     if (item == null || name === '$typeName' || name === '$unknown') continue;
-    const at = joined(path, name);
+    const at = joinDottedName(path, name);
     const oneof = desc.oneofs.find(({ localName }) => localName === name);
     const field = Object.hasOwn(desc.field, name) ? desc.field[name] : undefined;
     if (oneof !== undefined) {
-      if (!isPlain(item) || !('case' in item)) fail(at, 'expected { case, value }');
+      if (!isPlain(item) || !('case' in item)) throwPayloadError(at, 'expected { case, value }');
       if (item['case'] === undefined) continue;
       const chosen = oneof.fields.find(({ localName }) => localName === item['case']);
       validateValue(
-        chosen ?? fail(at, 'the oneof has no such case'),
+        chosen ?? throwPayloadError(at, 'the oneof has no such case'),
         item['value'],
         `${at}.value`,
         depth,
       );
     } else if (field === undefined || field.oneof)
-      fail(at, `${desc.typeName} has no such property`);
+      throwPayloadError(at, `${desc.typeName} has no such property`);
     else if (field.fieldKind === 'list' || field.fieldKind === 'map') {
       if (field.fieldKind === 'list' ? !Array.isArray(item) : !isPlain(item))
-        fail(at, `expected a ${field.fieldKind}`);
+        throwPayloadError(at, `expected a ${field.fieldKind}`);
       Object.entries(item).forEach(([key, each], index) => {
         if (field.fieldKind === 'map' && !isMapKey(field.mapKey, key))
-          fail(`${at}[${index}]`, `expected a valid ${scalarName(field.mapKey)} as the key`);
+          throwPayloadError(
+            `${at}[${index}]`,
+            `expected a valid ${scalarName(field.mapKey)} as the key`,
+          );
         validateValue(field, each, `${at}[${index}]`, depth);
       });
     } else validateValue(field, item, at, depth);
   }
   for (const { presence, localName } of desc.fields) {
     if (presence === Presence.LEGACY_REQUIRED && value[localName] == null)
-      fail(joined(path, localName), 'the required field is missing');
+      throwPayloadError(joinDottedName(path, localName), 'the required field is missing');
   }
 }
 
@@ -77,10 +81,10 @@ const isMapKey = (type: ScalarType, key: string): boolean =>
   type === ScalarType.BOOL ? key === 'true' || key === 'false' : isScalar(type, key, true);
 
 function validateValue(field: DescField, value: unknown, path: string, depth: number): void {
-  const shape = shapeOf(field);
-  if (typeof shape === 'object') validateMessage(shape, value, path, depth + 1);
+  const shape = protobufEsFieldShape(field);
+  if (typeof shape === 'object') validateProtobufMessage(shape, value, path, depth + 1);
   else if (shape === 'json' ? !isPlain(value) : !isScalar(shape, value, isLongAsString(field))) {
-    fail(
+    throwPayloadError(
       path,
       `expected a valid ${field.enum?.typeName ?? (shape === 'json' ? 'object' : scalarName(shape))}`,
     );
@@ -88,7 +92,7 @@ function validateValue(field: DescField, value: unknown, path: string, depth: nu
 }
 
 function isScalar(type: ScalarType, value: unknown, acceptsDigits: boolean): boolean {
-  if (type === ScalarType.STRING) return typeof value === 'string' && isWellFormed(value);
+  if (type === ScalarType.STRING) return typeof value === 'string' && isWellFormedUnicode(value);
   if (type === ScalarType.BYTES) return isUint8Array(value);
   if (type === ScalarType.BOOL) return typeof value === 'boolean';
   if (type === ScalarType.DOUBLE) return typeof value === 'number';
@@ -100,5 +104,5 @@ function isScalar(type: ScalarType, value: unknown, acceptsDigits: boolean): boo
     typeof value === 'string'
       ? acceptsDigits && /^-?\d+$/.test(value)
       : typeof value === 'bigint' || Number.isSafeInteger(value);
-  return isInteger && integerOf(scalarName(type), BigInt(String(value))) !== undefined;
+  return isInteger && toProtoInteger(scalarName(type), BigInt(String(value))) !== undefined;
 }

@@ -1,10 +1,10 @@
 /** The tokens of .proto text. */
 import { Buffer } from 'node:buffer';
-import { fromLiteral, unescaped } from './scalars.ts';
-import type { Literal } from './scalars.ts';
-import type { SpendSteps } from './values.ts';
+import { scalarFromProtoLiteral, unescapeProtoString } from './scalars.ts';
+import type { ProtoLiteral } from './scalars.ts';
+import type { SpendWorkBudget } from './values.ts';
 
-export const NAME_LENGTH_MAX = 512;
+export const PROTO_NAME_LENGTH_MAX = 512;
 export const IDENTIFIER: RegExp = /^[A-Za-z_]\w*$/;
 export const DOTTED_NAME: RegExp = /^\.?[A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*$/;
 
@@ -12,17 +12,17 @@ const SPACE = /\s+|\/\/[^\r\n]*|\/\*[^]*?\*\//y;
 const TOKEN = /\.?\d(?:[eE][+-]|[\w.])*|[\w.]+|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|\/\*|[^]|$/y;
 
 /** Throws a `SchemaError` for the given offset in the text. */
-export type FailAt = (at: number | undefined, message: string) => never;
+export type ThrowSchemaErrorAt = (at: number | undefined, message: string) => never;
 
-export class Tokens {
+export class ProtoTokenizer {
   /** The next token. It is empty at the end of the text. */
   protected token = '';
   protected at = 0;
-  protected readonly failAt: FailAt;
-  protected readonly spend: SpendSteps;
+  protected readonly failAt: ThrowSchemaErrorAt;
+  protected readonly spend: SpendWorkBudget;
   readonly #text: string;
 
-  constructor(text: string, spend: SpendSteps, failAt: FailAt) {
+  constructor(text: string, spend: SpendWorkBudget, failAt: ThrowSchemaErrorAt) {
     this.#text = text;
     this.spend = spend;
     this.failAt = failAt;
@@ -38,8 +38,8 @@ export class Tokens {
     this.spend(1);
     if (this.token === '/*') this.fail('the comment has no end');
     if (this.token === '"' || this.token === "'") this.fail('the string has no end');
-    if (this.token.length > NAME_LENGTH_MAX && !this.isString())
-      this.fail(`a name or number has more than ${NAME_LENGTH_MAX} characters`);
+    if (this.token.length > PROTO_NAME_LENGTH_MAX && !this.isString())
+      this.fail(`a name or number has more than ${PROTO_NAME_LENGTH_MAX} characters`);
     return taken;
   }
 
@@ -72,7 +72,7 @@ export class Tokens {
     const { at } = this;
     let name = /^[\w.]/.test(this.token) ? this.next() : this.expected('a name');
     while (
-      name.length <= NAME_LENGTH_MAX &&
+      name.length <= PROTO_NAME_LENGTH_MAX &&
       this.token !== '' &&
       (name.endsWith('.') || this.token.startsWith('.'))
     )
@@ -80,12 +80,13 @@ export class Tokens {
     return DOTTED_NAME.test(name) ? name : this.failAt(at, 'the name is invalid');
   }
 
-  protected literal(): Literal {
+  protected literal(): ProtoLiteral {
     const parts = [];
     for (; this.isString(); this.next()) {
       this.spend(this.token.split('\\').length / 2);
       parts.push(
-        unescaped(this.token.slice(1, -1)) ?? this.fail('the string has an invalid escape'),
+        unescapeProtoString(this.token.slice(1, -1)) ??
+          this.fail('the string has an invalid escape'),
       );
     }
     if (parts.length > 0) return Buffer.concat(parts);
@@ -95,13 +96,13 @@ export class Tokens {
 
   protected string(): string {
     const { at } = this;
-    const value = fromLiteral('string', this.literal());
+    const value = scalarFromProtoLiteral('string', this.literal());
     return typeof value === 'string' ? value : this.failAt(at, 'expected a string in UTF-8');
   }
 
   protected integer(): number {
     const { at } = this;
-    const value = fromLiteral('int32', this.literal());
+    const value = scalarFromProtoLiteral('int32', this.literal());
     return typeof value === 'number' ? value : this.failAt(at, 'expected an integer of 32 bits');
   }
 }

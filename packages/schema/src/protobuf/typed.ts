@@ -8,21 +8,26 @@ import type {
   MessageShape,
 } from '@bufbuild/protobuf';
 import type { GenMessage } from '@bufbuild/protobuf/codegenv2';
-import { repairMissingIndexes } from '../framing.ts';
-import { DEPTH_MAX } from '../limits.ts';
+import { repairMissingProtobufIndexes } from '../framing.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
-import { BUILT_IN_TEXTS, WELL_KNOWN_FILES } from './built-in.ts';
-import { checkPayload, likelyMessages } from './check.ts';
-import { compile, compileDefinition, messageNamed, serialize } from './compile.ts';
-import type { Compiled } from './compile.ts';
-import { messageIndexesOf, layoutsOf, messagesAt } from './layout.ts';
-import type { MessageLayouts } from './layout.ts';
-import { validateMessage } from './shapes.ts';
-import { fail } from './values.ts';
+import { BUILT_IN_PROTO_SOURCES, WELL_KNOWN_FILES } from './built-in.ts';
+import { checkProtobufPayload, likelyProtobufMessageTypes } from './check.ts';
+import {
+  compileProtoSchema,
+  compileProtoDefinition,
+  findProtoMessageByName,
+  serializeFileDescriptor,
+} from './compile.ts';
+import type { CompiledProtoSchema } from './compile.ts';
+import { messageIndexesOf, protoMessageLayoutsOf, protoMessagesAtIndexes } from './layout.ts';
+import type { ProtoMessageLayouts } from './layout.ts';
+import { validateProtobufMessage } from './shapes.ts';
+import { throwPayloadError } from './values.ts';
 
 const definitions = new WeakMap<DescFile, SchemaDefinition>();
-const compiledDefinitions = new WeakMap<SchemaDefinition, Compiled>();
+const compiledDefinitions = new WeakMap<SchemaDefinition, CompiledProtoSchema>();
 
 /** Creates a topic's schema from protobuf-es's generated code. Your own imports use their paths as subjects. */
 export function protobuf<Desc extends DescMessage>(
@@ -37,20 +42,21 @@ export function protobuf(
   from: DescMessage | SchemaDefinition,
   message?: string,
 ): TypedSchema<never, Message> {
-  if ('typeName' in from) return typed(from, layoutsOf(from.file), definitionOf(from.file));
-  const compiled = compiledDefinitions.get(from) ?? compileDefinition(from);
+  if ('typeName' in from)
+    return typed(from, protoMessageLayoutsOf(from.file), definitionOf(from.file));
+  const compiled = compiledDefinitions.get(from) ?? compileProtoDefinition(from);
   compiledDefinitions.set(from, compiled);
-  const desc = messageNamed(compiled, message);
+  const desc = findProtoMessageByName(compiled, message);
   if (desc === undefined) throw new SchemaError(`the schema has no message ${message ?? 'at all'}`);
   return typed(desc, compiled.layouts, from);
 }
 
 function definitionOf(file: DescFile): SchemaDefinition {
   const definition = definitions.get(file) ?? {
-    text: serialize(file),
+    text: serializeFileDescriptor(file),
     references: file.dependencies.flatMap((imported) => {
       const { name } = imported.proto;
-      return WELL_KNOWN_FILES.has(name) || BUILT_IN_TEXTS.has(name)
+      return WELL_KNOWN_FILES.has(name) || BUILT_IN_PROTO_SOURCES.has(name)
         ? []
         : { name, subject: name, definition: definitionOf(imported) };
     }),
@@ -61,13 +67,13 @@ function definitionOf(file: DescFile): SchemaDefinition {
 
 function typed(
   desc: DescMessage,
-  layouts: MessageLayouts,
+  layouts: ProtoMessageLayouts,
   definition: SchemaDefinition,
 ): TypedSchema<Record<string, unknown>, Message> {
   const layout = layouts.get(desc.typeName);
   const indexes = messageIndexesOf(desc);
   const checked = (bytes: Uint8Array, role: 'writer' | 'reader'): Uint8Array => {
-    const finding = checkPayload(layout, bytes, role);
+    const finding = checkProtobufPayload(layout, bytes, role);
     if (finding !== undefined) throw new PayloadError(finding);
     return bytes;
   };
@@ -83,7 +89,7 @@ function typed(
     recordName: desc.typeName,
     hasMaps: hasMaps(desc),
     encode(value) {
-      validateMessage(desc, value, '', 1);
+      validateProtobufMessage(desc, value, '', 1);
       return {
         bytes: checked(
           inLibrary(() => toBinary(desc, create(desc, value))),
@@ -93,27 +99,28 @@ function typed(
       };
     },
     reader(source) {
-      const writer = source && compile(source);
+      const writer = source && compileProtoSchema(source);
       const layoutsAt = (message: readonly number[]) =>
-        writer ? messagesAt(writer.file, writer.layouts, message) : [];
+        writer ? protoMessagesAtIndexes(writer.file, writer.layouts, message) : [];
       const names = { recordName: (message: readonly number[]) => layoutsAt(message)[0]?.name };
       return (payload) => {
-        if (writer === undefined) fail('', 'the data names no schema');
-        const { bytes, message } = repairMissingIndexes(payload, names);
+        if (writer === undefined) throwPayloadError('', 'the data names no schema');
+        const { bytes, message } = repairMissingProtobufIndexes(payload, names);
         // KafkaJS does not write which message type a payload has, so we assume the schema's first
         // one. Validate such a payload strictly, to confirm that assumption.
         const finding =
-          message !== payload.message && checkPayload(layoutsAt(message)[0], bytes, 'writer');
+          message !== payload.message &&
+          checkProtobufPayload(layoutsAt(message)[0], bytes, 'writer');
         if (finding) throw new PayloadError(finding);
-        const likely = likelyMessages(layoutsAt(message), bytes);
+        const likely = likelyProtobufMessageTypes(layoutsAt(message), bytes);
         if (!likely.some(({ name }) => name === desc.typeName))
-          fail(
+          throwPayloadError(
             '',
             `expected ${desc.typeName}, but the data is ${likely[0]?.name ?? 'no message of its schema'}`,
           );
         checked(bytes, 'reader');
         return inLibrary(() =>
-          fromBinary(desc, bytes, { readUnknownFields, recursionLimit: DEPTH_MAX }),
+          fromBinary(desc, bytes, { readUnknownFields, recursionLimit: SCHEMA_NESTING_DEPTH_MAX }),
         );
       };
     },
@@ -134,6 +141,6 @@ function inLibrary<T>(convert: () => T): T {
   try {
     return convert();
   } catch (error) {
-    return fail('', 'protobuf-es cannot convert the value; see the cause', error);
+    return throwPayloadError('', 'protobuf-es cannot convert the value; see the cause', error);
   }
 }

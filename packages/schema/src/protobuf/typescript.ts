@@ -2,17 +2,17 @@
 import type { DescEnum, DescField, DescMessage, DescOneof } from '@bufbuild/protobuf';
 import { scalarTypeScriptType } from '@bufbuild/protobuf/codegenv2';
 import { SchemaError } from '../schema.ts';
-import type { GeneratedCode, SchemaDefinition } from '../typed-schema.ts';
-import { localName } from './compatibility.ts';
-import { compileDefinition } from './compile.ts';
-import { isLongAsString, shapeOf } from './shapes.ts';
+import type { GeneratedSchemaCode, SchemaDefinition } from '../typed-schema.ts';
+import { protoNameWithoutPackage } from './compatibility.ts';
+import { compileProtoDefinition } from './compile.ts';
+import { isLongAsString, protobufEsFieldShape } from './shapes.ts';
 
 const text = (value: string): string => JSON.stringify(value);
 const key = (name: string): string => (/^[A-Za-z][\w$]*$/.test(name) ? name : `[${text(name)}]`);
 
 /** Generates the type NAME for the file's first message, and `NAME_Message` and `NAME_MessageSchema` for others. */
-export function generateProtobuf(name: string, definition: SchemaDefinition): GeneratedCode {
-  const { messages } = compileDefinition(definition).file;
+export function generateProtobuf(name: string, definition: SchemaDefinition): GeneratedSchemaCode {
+  const { messages } = compileProtoDefinition(definition).file;
   if (messages[0] === undefined) throw new SchemaError('the schema has no message');
   const code: string[] = [];
   const taken = new Set<string>();
@@ -26,12 +26,14 @@ export function generateProtobuf(name: string, definition: SchemaDefinition): Ge
   const typeName = (type: DescMessage | DescEnum | 'json'): string => {
     const known =
       types.get(type) ??
-      unique(`${name}_${type === 'json' ? 'Json' : localName(type).replaceAll('.', '_')}`);
+      unique(
+        `${name}_${type === 'json' ? 'Json' : protoNameWithoutPackage(type).replaceAll('.', '_')}`,
+      );
     types.set(type, known);
     return known;
   };
   const valueType = (field: DescField): string => {
-    const shape = field.enum ?? shapeOf(field);
+    const shape = field.enum ?? protobufEsFieldShape(field);
     if (typeof shape === 'number') return scalarTypeScriptType(shape, isLongAsString(field));
     return shape === 'json' ? `{ [key: string]: ${typeName(shape)} }` : typeName(shape);
   };

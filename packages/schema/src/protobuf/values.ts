@@ -2,38 +2,38 @@
 import { Buffer } from 'node:buffer';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import type { BinaryWriter } from '@bufbuild/protobuf/wire';
-import { DEPTH_MAX } from '../limits.ts';
+import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
-import { isList } from './layout.ts';
-import type { Field, MessageLayout } from './layout.ts';
+import { isRepeatedProtoField } from './layout.ts';
+import type { ProtoFieldLayout, ProtoMessageLayout } from './layout.ts';
 import type { Scalar } from './scalars.ts';
 
 /** Counts `steps` units of work against an operation's limit, and throws if the limit is exceeded. */
-export type SpendSteps = (steps: number) => void;
+export type SpendWorkBudget = (steps: number) => void;
 
-export function budget(stepsMax: number, error: () => Error): SpendSteps {
+export function createStepBudget(stepsMax: number, error: () => Error): SpendWorkBudget {
   let left = stepsMax;
   return (steps) => {
     if ((left -= steps) < 0) throw error();
   };
 }
 
-export function fail(path: string, message: string, cause?: unknown): never {
+export function throwPayloadError(path: string, message: string, cause?: unknown): never {
   throw new PayloadError({ path, message }, cause === undefined ? undefined : { cause });
 }
 
 export const COPIED_BYTES_PER_STEP = 1024;
 const NO_BYTES = new Uint8Array(0);
 
-/** Reads the fields of a message that has passed `checkPayload`. A nested message's value is its bytes. */
-export function readFields(
-  layout: MessageLayout,
+/** Reads the fields of a message that has passed `checkProtobufPayload`. A nested message's value is its bytes. */
+export function readProtobufFields(
+  layout: ProtoMessageLayout,
   bytes: Uint8Array,
-  spend: SpendSteps,
+  spend: SpendWorkBudget,
   onUnknown: (message: string) => never,
-): Map<Field, Scalar[]> {
-  const found = new Map<Field, Scalar[]>();
-  const cases = new Map<object, Field>();
+): Map<ProtoFieldLayout, Scalar[]> {
+  const found = new Map<ProtoFieldLayout, Scalar[]>();
+  const cases = new Map<object, ProtoFieldLayout>();
   const reader = new BinaryReader(bytes);
   while (reader.pos < reader.len) {
     const [number, wireType] = reader.tag();
@@ -53,7 +53,7 @@ export function readFields(
       const start = reader.pos;
       let end = start;
       for (let tag = reader.tag(); tag[1] !== WireType.EndGroup; tag = reader.tag()) {
-        reader.skip(tag[1], tag[0], DEPTH_MAX);
+        reader.skip(tag[1], tag[0], SCHEMA_NESTING_DEPTH_MAX);
         end = reader.pos;
       }
       // Count the search for this proto2 group's end tag against the work limit.
@@ -66,23 +66,24 @@ export function readFields(
     }
   }
   for (const [field, values] of found) {
-    if (values.length === 1 || isList(field)) continue;
+    if (values.length === 1 || isRepeatedProtoField(field)) continue;
     // If a non-repeated field occurs twice, Protobuf keeps the last scalar, but merges messages.
-    const merged = field.message && Buffer.concat(values.map(bytesOf));
+    const merged = field.message && Buffer.concat(values.map(protoScalarBytes));
     spend((merged?.length ?? 0) / COPIED_BYTES_PER_STEP);
     found.set(field, merged ? [merged] : values.slice(-1));
   }
   return found;
 }
 
-export const bytesOf = (value: Scalar | undefined): Uint8Array =>
+export const protoScalarBytes = (value: Scalar | undefined): Uint8Array =>
   typeof value === 'object' ? value : NO_BYTES;
 
 /** These bytes decode to the zero value of every scalar type. */
 const ZEROS = new Uint8Array(8);
-export const zeroOf = (field: Field): Scalar => new BinaryReader(ZEROS)[field.scalar]();
+export const protoFieldZeroValue = (field: ProtoFieldLayout): Scalar =>
+  new BinaryReader(ZEROS)[field.scalar]();
 
-export const isZero = (value: Scalar): boolean =>
+export const isProtoZeroValue = (value: Scalar): boolean =>
   typeof value === 'object'
     ? value.length === 0
     : typeof value === 'number'
@@ -90,11 +91,15 @@ export const isZero = (value: Scalar): boolean =>
       : !value;
 
 /** Writes a scalar without its tag. The value must have the field's type. */
-export function writeScalar(writer: BinaryWriter, field: Field, value: Scalar): void {
+export function writeScalar(writer: BinaryWriter, field: ProtoFieldLayout, value: Scalar): void {
   writer[field.scalar](value as never);
 }
 
-export function writeNested(writer: BinaryWriter, field: Field, writeFields: () => void): void {
+export function writeNestedProtoMessage(
+  writer: BinaryWriter,
+  field: ProtoFieldLayout,
+  writeFields: () => void,
+): void {
   const isGroup = field.wireType === WireType.StartGroup;
   writer.tag(field.number, field.wireType);
   if (!isGroup) writer.fork();

@@ -27,8 +27,8 @@ import type {
   ReadIsolation,
 } from '@relevo/services/core/fetch-request-handler';
 import type {
-  DeletionOutcome,
-  OffsetOutcome,
+  RecordDeletionOutcome,
+  OffsetLookupOutcome,
   OffsetQuery,
   OffsetService,
 } from '@relevo/services/core/offset-service';
@@ -181,13 +181,21 @@ export class FetchDoor {
     });
   }
 
-  #listed(caller: Caller, target: ListOffsetsPartition, outcome: OffsetOutcome): ListedOffset {
+  #listed(
+    caller: Caller,
+    target: ListOffsetsPartition,
+    outcome: OffsetLookupOutcome,
+  ): ListedOffset {
     if (outcome.kind === 'found') return listedOffset({ ...target, ...outcome });
     const nothing = { offset: -1, timestampMs: -1, leaderEpoch: -1 };
     return listedOffset({ ...this.#refused(caller, target, outcome), ...nothing });
   }
 
-  #deleted(caller: Caller, target: PartitionAddress, outcome: DeletionOutcome): DeletedRecords {
+  #deleted(
+    caller: Caller,
+    target: PartitionAddress,
+    outcome: RecordDeletionOutcome,
+  ): DeletedRecords {
     if (outcome.kind === 'deleted') return deletedRecords({ ...target, ...outcome });
     return deletedRecords({ ...this.#refused(caller, target, outcome), logStartOffset: -1 });
   }

@@ -10,8 +10,8 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupServices } from '@relevo/groups/create-group-services';
 import type { GroupAdmin } from '@relevo/groups/group-admin';
-import type { PartitionStatus } from '@relevo/groups/group-status';
-import type { ResetTarget } from '@relevo/groups/reset-plan';
+import type { GroupPartitionStatus } from '@relevo/groups/group-status';
+import type { OffsetResetTarget } from '@relevo/groups/reset-plan';
 import {
   GroupAdminService as methods,
   assignedTopic,
@@ -36,8 +36,8 @@ import {
   type ResetOffsetsResponse,
 } from '@relevo/rpc/gen/client/groups';
 import type { Caller } from '@relevo/services/core/caller';
-import { checkCount } from '@relevo/services/core/request-limits';
-import { toCommitResponse, orUndefined } from './group-messages.ts';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
+import { toCommitResponse, emptyTextToUndefined } from './group-messages.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
 export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): Route[] => [
@@ -62,7 +62,11 @@ export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): R
     return deleteGroupResponse();
   }),
   route(methods.removeMember, async ({ group, memberId, instanceId }, context) => {
-    const member = { group, memberId: orUndefined(memberId), instanceId: orUndefined(instanceId) };
+    const member = {
+      group,
+      memberId: emptyTextToUndefined(memberId),
+      instanceId: emptyTextToUndefined(instanceId),
+    };
     await groupService.call(grpcCaller(context), 'removeMember', member);
     return removeMemberResponse();
   }),
@@ -81,7 +85,7 @@ export async function serveOffsetReset(
   request: ResetOffsetsRequest,
 ): Promise<ResetOffsetsResponse> {
   const { group, topics, execute } = request;
-  checkCount('topics', topics.length);
+  checkRequestEntryCount('topics', topics.length);
   const offsets = await admin.reset(caller, { group, topics, execute, to: targetOf(request) });
   return resetOffsetsResponse({
     offsets: offsets.map(({ error, ...reset }) =>
@@ -133,7 +137,7 @@ const partitionMessage = ({
   log,
   memberId = '',
   ...partition
-}: PartitionStatus): GroupPartition =>
+}: GroupPartitionStatus): GroupPartition =>
   groupPartition({
     ...partition,
     memberId,
@@ -161,7 +165,7 @@ const rebalanceMessage = ({ tookMs, waits, ...rebalance }: RebalanceDescription)
     waits: waits.map((wait) => ({ ...wait, ms: uint32Ms(wait.ms) })),
   });
 
-function targetOf({ to }: ResetOffsetsRequest): ResetTarget {
+function targetOf({ to }: ResetOffsetsRequest): OffsetResetTarget {
   switch (to.case) {
     case 'earliest':
     case 'latest':

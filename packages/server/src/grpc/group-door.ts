@@ -16,8 +16,8 @@ import {
   toCommitRequest,
   toOffsetFetchResponse,
   toOffsetFetchRequest,
-  memberCallOf,
-  memberResponseOf,
+  groupMemberCallOf,
+  groupMemberResponseOf,
 } from './group-messages.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
@@ -52,14 +52,14 @@ const groupRoutes = ({
   }),
   route(methods.member, (stream, context) => {
     const member = groupMembers.open(grpcCaller(context), {
-      send: (answer) => stream.send(memberResponseOf(answer)),
+      send: (answer) => stream.send(groupMemberResponseOf(answer)),
       end: () => stream.end(),
       cancel: (error) => stream.cancel(error),
       pause: () => stream.pause(),
       resume: () => stream.resume(),
     });
     return {
-      onMessage: (request) => member.onMessage(memberCallOf(request)),
+      onMessage: (request) => member.onMessage(groupMemberCallOf(request)),
       onDrain: () => member.onDrain(),
       onHalfClose: () => member.onHalfClose(),
       onEnd: (error) => member.onEnd(error),

@@ -6,10 +6,10 @@ import type {
   ConsumerHeartbeatAnswer,
   FetchOffsets,
   FetchedOffset,
-  OffsetRefusal,
+  OffsetCommitRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
-import type { MemberAnswer, MemberCall } from '@relevo/groups/member-stream';
+import type { GroupMemberAnswer, GroupMemberCall } from '@relevo/groups/member-stream';
 import {
   commitOffsetsResponse,
   committedOffset,
@@ -24,9 +24,10 @@ import {
   type MemberResponse,
 } from '@relevo/rpc/gen/client/groups';
 
-export const orUndefined = (text: string): string | undefined => (text === '' ? undefined : text);
+export const emptyTextToUndefined = (text: string): string | undefined =>
+  text === '' ? undefined : text;
 
-export function memberCallOf({ correlationId, request }: MemberRequest): MemberCall {
+export function groupMemberCallOf({ correlationId, request }: MemberRequest): GroupMemberCall {
   if (request.case === undefined) return { correlationId };
   if (request.case === 'commit') return { correlationId, commit: toCommitRequest(request.value) };
   if (request.case === 'renewal') return { correlationId, renewal: request.value.members };
@@ -35,24 +36,24 @@ export function memberCallOf({ correlationId, request }: MemberRequest): MemberC
     group: message.group,
     memberId: message.memberId,
     memberEpoch: message.memberEpoch,
-    instanceId: orUndefined(message.instanceId),
-    rack: orUndefined(message.rack),
+    instanceId: emptyTextToUndefined(message.instanceId),
+    rack: emptyTextToUndefined(message.rack),
     rebalanceTimeoutMs: message.rebalanceTimeoutMs || undefined,
     subscription: message.subscription,
-    assignor: orUndefined(message.assignor),
+    assignor: emptyTextToUndefined(message.assignor),
     owned: message.owned?.topics,
     report: message.report,
   };
   return { correlationId, heartbeat };
 }
 
-export function memberResponseOf({
+export function groupMemberResponseOf({
   correlationId,
   heartbeat,
   commit,
   renewal,
   error,
-}: MemberAnswer): MemberResponse {
+}: GroupMemberAnswer): MemberResponse {
   const topics = heartbeat?.assignment;
   return {
     correlationId,
@@ -93,7 +94,7 @@ const offsetOf = (offset: CommittedOffset): OffsetToCommit => ({
   metadata: offset.metadata,
 });
 
-export const toCommitResponse = (refusals: readonly OffsetRefusal[]): CommitOffsetsResponse =>
+export const toCommitResponse = (refusals: readonly OffsetCommitRefusal[]): CommitOffsetsResponse =>
   commitOffsetsResponse({
     errors: refusals.map(({ code, ...refusal }) =>
       offsetError({ ...refusal, error: ERRORS[code].number }),

@@ -17,7 +17,7 @@ import type {
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { SecurityServices } from '@relevo/services/security/create-security';
-import { payloadBytes } from '@relevo/services/security/quotas';
+import { quotaPayloadBytes } from '@relevo/services/security/quotas';
 import type { Login } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 import { LoginDoor } from './login-door.ts';
@@ -89,7 +89,7 @@ class RouteGuard {
             this.#deps.sessions.check(this.#loginOf(context));
             const quota = BYTE_QUOTAS.get(path);
             if (quota !== undefined)
-              this.#deps.quotas.charge(grpcCaller(context), quota, payloadBytes(request));
+              this.#deps.quotas.charge(grpcCaller(context), quota, quotaPayloadBytes(request));
             return route.handler(request, context);
           },
         };

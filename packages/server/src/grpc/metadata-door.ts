@@ -16,7 +16,7 @@ import type {
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import { partitionsEverLed } from '@relevo/services/core/metadata-watches';
 import type { MetadataChange, MetadataWatches } from '@relevo/services/core/metadata-watches';
-import { distinct } from '@relevo/services/core/request-limits';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
 import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
 import type {
   MissingTopic,
@@ -52,7 +52,8 @@ export function metadataRoutes({
   return [
     route(get, async (request, context) => {
       names.reached(context);
-      const wanted = request.topics.length === 0 ? undefined : distinct('topics', request.topics);
+      const wanted =
+        request.topics.length === 0 ? undefined : distinctRequestEntries('topics', request.topics);
       // Refuse topic lookups while the cluster awaits a restore: "unknown topic" would make the
       // client give up.
       if (wanted !== undefined) sessions.checkServesClients();

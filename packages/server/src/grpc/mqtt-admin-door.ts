@@ -1,6 +1,6 @@
 /** Handlers for the gRPC service `MqttAdmin`. */
 import { route } from '@relevo/base/ports';
-import { MQTT_PAGE_DEFAULT } from '@relevo/domain/mqtt-clients';
+import { MQTT_CLIENTS_PER_PAGE_DEFAULT } from '@relevo/domain/mqtt-clients';
 import type { MqttClient } from '@relevo/domain/mqtt-clients';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeComponent } from '@relevo/node/component';
@@ -14,7 +14,7 @@ export const mqttClientsOverGrpc = ({
   name: 'MQTT clients over gRPC',
   routes: () => [
     route(MqttAdminService.listMqttClients, async (query, context) => {
-      const limit = query.limit || MQTT_PAGE_DEFAULT;
+      const limit = query.limit || MQTT_CLIENTS_PER_PAGE_DEFAULT;
       const list = await mqttClients.list(grpcCaller(context), { ...query, limit });
       return { ...list, clients: list.clients.map(summaryOf) };
     }),

@@ -9,7 +9,7 @@ import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fet
 import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
-import { ReadError } from '@relevo/services/relay/records';
+import { PartitionReadError } from '@relevo/services/relay/records';
 import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
 import { grpcCaller } from './grpc-caller.ts';
@@ -70,6 +70,6 @@ function startOf({ from, leaderEpoch = -1 }: ConsumeRequest): NonNullable<Wanted
 }
 
 const failureOf = (error: ApiError): RpcError =>
-  error instanceof ReadError
+  error instanceof PartitionReadError
     ? new RpcError(STATUSES[error.kind], error.message, { code: error.code })
     : rpcErrorOf(error);

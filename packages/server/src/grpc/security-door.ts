@@ -2,7 +2,7 @@
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { SecurityService as methods, passwordHash } from '@relevo/rpc/gen/client/security';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { SECURITY_CHANGES_MAX } from '@relevo/services/security/security-admin';
 import type { SecuritySection } from '@relevo/services/security/security-admin';
@@ -32,7 +32,7 @@ export const securityRoutes = ({ securityAdmin, passwords }: SecurityServices): 
   }),
   route(methods.alterSecurity, async ({ changeId, setQuotas, ...others }, context) => {
     const count = Object.values(others).reduce((sum, { length }) => sum + length, 0);
-    checkCount('changes', count + setQuotas.length, SECURITY_CHANGES_MAX);
+    checkRequestEntryCount('changes', count + setQuotas.length, SECURITY_CHANGES_MAX);
     const parts: SecuritySection[] =
       setQuotas.length === 0 ? ['acls'] : count === 0 ? ['quotas'] : ['acls', 'quotas'];
     await securityAdmin.alter(

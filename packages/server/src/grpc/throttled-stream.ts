@@ -9,7 +9,7 @@ import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import type { Caller } from '@relevo/services/core/caller';
-import { capFetchToQuota, payloadBytes } from '@relevo/services/security/quotas';
+import { capFetchToQuota, quotaPayloadBytes } from '@relevo/services/security/quotas';
 import type { ClientQuotas } from '@relevo/services/security/quotas';
 
 type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
@@ -26,7 +26,7 @@ export const BYTE_QUOTAS: ReadonlyMap<string, ByteQuota> = new Map([
   [QueuesService.workAtLeader.path, 'consumer_byte_rate'],
 ]);
 
-export interface ThrottleOptions {
+export interface ThrottledStreamOptions {
   readonly caller: Caller;
   readonly quota: ByteQuota;
   /** Called when back-pressure or a quota delay ends, to trigger the stream handler's `onDrain`. */
@@ -40,7 +40,7 @@ export interface ThrottleDeps {
 
 export class ThrottledStream implements MessageStream<unknown> {
   readonly #stream: MessageStream<unknown>;
-  readonly #options: ThrottleOptions;
+  readonly #options: ThrottledStreamOptions;
   readonly #deps: ThrottleDeps;
   readonly #isProducer: boolean;
   #wait: TimerHandle | undefined;
@@ -48,7 +48,7 @@ export class ThrottledStream implements MessageStream<unknown> {
   #isFull = false;
   #isPaused = false;
 
-  constructor(stream: MessageStream<unknown>, options: ThrottleOptions, deps: ThrottleDeps) {
+  constructor(stream: MessageStream<unknown>, options: ThrottledStreamOptions, deps: ThrottleDeps) {
     this.#stream = stream;
     this.#options = options;
     this.#deps = deps;
@@ -63,13 +63,15 @@ export class ThrottledStream implements MessageStream<unknown> {
     const rate = this.#rate;
     if (rate === undefined) return message;
     if (!this.#isProducer) return capFetchToQuota(message, rate);
-    this.#charge(payloadBytes(message));
+    this.#charge(quotaPayloadBytes(message));
     return message;
   }
 
   send(message: unknown): boolean {
     const throttleTimeMs =
-      this.#rate === undefined ? 0 : this.#charge(this.#isProducer ? 0 : payloadBytes(message));
+      this.#rate === undefined
+        ? 0
+        : this.#charge(this.#isProducer ? 0 : quotaPayloadBytes(message));
     this.#isFull = !this.#stream.send(
       throttleTimeMs === 0 ? message : Object.assign({}, message, { throttleTimeMs }),
     );

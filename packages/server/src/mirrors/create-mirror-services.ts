@@ -1,6 +1,6 @@
 /** Wires up mirrors (replication from other clusters) by adapting this broker's services to `@relevo/mirrors`. */
 import { ApiError } from '@relevo/base/errors';
-import { NO_MEMBER } from '@relevo/groups/group-service';
+import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
 import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import { createMirrors } from '@relevo/mirrors/create-mirrors';
@@ -55,7 +55,7 @@ export function createMirrorServices(deps: Deps): MirrorServices {
       locate: (group) => groups.locate(group),
       committedOffsets: (group) =>
         groups
-          .call('fetchOffsets', { group, topics: undefined, ...NO_MEMBER })
+          .call('fetchOffsets', { group, topics: undefined, ...NO_GROUP_MEMBERSHIP })
           .catch((error: unknown) => {
             if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return [];
             throw error;

@@ -5,7 +5,9 @@ import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
 
 /** This broker's settings, for the report that compares them with those of a mirror's source. */
-export const localSettings = (settings: NodeSettings): CreateMirrorsDeps['localSettings'] => ({
+export const settingsForMirrorComparison = (
+  settings: NodeSettings,
+): CreateMirrorsDeps['localSettings'] => ({
   textOf: (name) => formatSettingValue(settings.current[name]),
   accepts: (name, value) => 'value' in parseSetting(name, value),
   isChangeable: isDynamicSetting,

@@ -4,7 +4,7 @@ import type { Actor } from '@relevo/base/rights';
 import { decideAlterGroupConfig } from '@relevo/controller/settings/group-commands';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Entry } from '@relevo/coordination/carried/entries';
+import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import type { InternalTopics, TopicCoordinators } from '@relevo/node/coordinators/internal-topics';
 import { retryWhile } from '@relevo/node/coordinators/retries';
@@ -25,7 +25,7 @@ interface Deps extends RetryDeps {
   readonly controller: ControllerAdminClient;
 }
 
-export function localCoordinators(deps: Deps): CreateMirrorsDeps['localState'] {
+export function mirrorTargetCoordinators(deps: Deps): CreateMirrorsDeps['localState'] {
   const { image, clock, controller, access, queues } = deps;
   const { coordinators } = deps.internalTopics;
   const of = (topic: string): TopicCoordinators =>
@@ -71,7 +71,7 @@ export function localCoordinators(deps: Deps): CreateMirrorsDeps['localState'] {
 /** For a queue that a mirror has copied, returns the user with whose permissions its dead letters are written. */
 function ownerOf(
   { image, access }: Deps,
-  { group, settings, owner: user }: Entry<'settings'>,
+  { group, settings, owner: user }: MirroredStateEntry<'settings'>,
 ): Actor | undefined {
   const known = image().deadLetterOwners.get(group);
   const isSame =

@@ -1,12 +1,16 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
-import { CLUSTER_SECRET, SimulatedCluster, hostOf } from '@relevo/simulation/simulated-cluster';
+import {
+  CLUSTER_SECRET,
+  SimulatedCluster,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { inLines, lineDoor } from './line-door.ts';
 
-const addressOf = (broker: number): string => `${hostOf(broker)}:7000`;
+const addressOf = (broker: number): string => `${simulatedBrokerHost(broker)}:7000`;
 
 /** Sends the requests and confirms every record. Collects the values, and all other answers. */
 function talk({ sockets }: Ports, broker: number, ...requests: string[]) {

@@ -6,7 +6,7 @@ import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import { consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest } from '@relevo/rpc/gen/client/fetch';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
-import { RECORDS_PER_TURN } from '@relevo/services/relay/decoded-batches';
+import { DECODED_RECORDS_PER_TURN } from '@relevo/services/relay/decoded-batches';
 import type { RecordSink } from '@relevo/services/relay/records';
 import { Relay } from '@relevo/services/relay/relay';
 import type { RelayDeps } from '@relevo/services/relay/relay';
@@ -128,7 +128,7 @@ test('a batch of many small records does not block the event loop, and is sent a
     const all = await consume(world, { ports }, { stopAtEnd: true });
     expect(all).toMatchObject({ error: undefined });
     expect(all.values).toHaveLength(count);
-    expect(turns).toBeGreaterThanOrEqual(count / RECORDS_PER_TURN);
+    expect(turns).toBeGreaterThanOrEqual(count / DECODED_RECORDS_PER_TURN);
     const some = await consume(world, client, { maxRecords: 30_000 });
     expect(some.values).toHaveLength(30_000);
   }));

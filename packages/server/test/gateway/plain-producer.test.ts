@@ -1,6 +1,6 @@
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
 import {
-  PENDING_BYTES_MAX,
+  PENDING_WRITE_BYTES_MAX,
   PARTITION_BYTES_MAX,
   PARTITION_WRITES_MAX,
 } from '@relevo/services/relay/partition-write-queue';
@@ -155,7 +155,7 @@ describe('while a partition has no leader', () => {
       );
       const found = await Promise.all(outcomes);
       const refused = found.filter((each) => each.startsWith('THROTTLED: this broker has'));
-      expect(refused.length).toBe(90 - Math.floor(PENDING_BYTES_MAX / 1_001_000));
+      expect(refused.length).toBe(90 - Math.floor(PENDING_WRITE_BYTES_MAX / 1_001_000));
     }));
 
   test('a stalled topic that has reached that limit leaves room for other topics', () =>

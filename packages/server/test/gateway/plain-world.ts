@@ -10,7 +10,7 @@ import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import type { Receipt, SendRequest } from '@relevo/services/relay/records';
 import { Relay } from '@relevo/services/relay/relay';
 import type { RelayDeps } from '@relevo/services/relay/relay';
-import { createSchemas } from '@relevo/services/schemas/create-schemas';
+import { createSchemaServices } from '@relevo/services/schemas/create-schemas';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { PartitionWorld } from '../partitions/partition-world.ts';
@@ -28,7 +28,7 @@ export const plainDeps = (
   image: () => world.image,
   untilFirstElections: () => Promise.resolve(),
   untilCurrent: () => Promise.resolve(),
-  payloadChecks: createSchemas({ ...ports, image: () => world.image }).payloadChecks,
+  payloadChecks: createSchemaServices({ ...ports, image: () => world.image }).payloadChecks,
   topicDefaults: TOPIC_DEFAULTS,
   newProducer: () => world.broker(1).producerIds.take(),
 });

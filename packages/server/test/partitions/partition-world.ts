@@ -19,28 +19,28 @@ import {
 import type { BrokerEpoch, BrokerId, Offset, Uuid } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Listener, MessageStream, Ports } from '@relevo/base/ports';
-import { StateBudgets } from '@relevo/base/state-budgets';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import type {
-  AnswerOf,
+  ControllerAnswerOf,
   ClusterDefaults,
   CommandKind,
   CommandOf,
 } from '@relevo/controller/commands';
-import type { ThrottleOf } from '@relevo/controller/moves/copy-limits';
+import type { ReplicationThrottleLookup } from '@relevo/controller/moves/copy-limits';
 import { decide } from '@relevo/controller/decide';
-import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/cluster/features';
+import { SUPPORTED_FEATURES, highestFeatureLevels } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
-import { violationsOf } from '@relevo/controller/metadata/invariants';
+import { metadataViolationsOf } from '@relevo/controller/metadata/invariants';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
-import { ImageDelta, difference } from '@relevo/controller/replay';
+import { ClusterImageDelta, metadataDeltaBetween } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { BacklogServer } from '@relevo/groups/backlog-server';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
-import { ProducerBudget } from '@relevo/log/producers/producer-budget';
+import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget';
 import { backlogRoute } from '@relevo/node/peers/backlog-calls';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import type { BatchOptions } from '@relevo/record/batch-builder';
+import type { BatchBuilderOptions } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
@@ -113,7 +113,7 @@ export interface Broker {
 export interface WorldOptions {
   readonly authorizer?: Authorizer;
   readonly inFlightBytesMax?: number;
-  readonly throttleOf?: ThrottleOf;
+  readonly throttleOf?: ReplicationThrottleLookup;
   /** Default: producers have no memory budget. */
   readonly producers?: { readonly minAgeMs: number; heapBytesOf(id: number): number };
   /** Default: no scrubbing. */
@@ -188,13 +188,13 @@ export class PartitionWorld {
   /** Decides a command and publishes the result. Throws if it is refused. */
   decide<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
-  ): AnswerOf<Kind> {
+  ): ControllerAnswerOf<Kind> {
     const { records, response } = decide<Kind>(this.image, command, DEFAULTS);
     if (records.length > 0) {
-      const delta = new ImageDelta(this.image);
+      const delta = new ClusterImageDelta(this.image);
       for (const record of records) delta.apply(record);
       this.image = delta.finish(logIndex(this.image.index + 1), term(1)).image;
-      const violations = violationsOf(this.image);
+      const violations = metadataViolationsOf(this.image);
       if (violations.length > 0) throw new Error(violations.join('; '));
       for (const broker of this.brokers.values()) this.#publish(broker);
     }
@@ -222,7 +222,11 @@ export class PartitionWorld {
       brokerId: id,
       brokerEpoch: epoch,
     }));
-    this.decide({ kind: 'finalizeFeatures', levels: highestLevels(SUPPORTED_FEATURES), brokers });
+    this.decide({
+      kind: 'finalizeFeatures',
+      levels: highestFeatureLevels(SUPPORTED_FEATURES),
+      brokers,
+    });
   }
 
   createTopic(
@@ -261,7 +265,7 @@ export class PartitionWorld {
     const delayMs = this.world.prng.between(0, PUBLISH_MAX_MS) + (this.lateMs.get(broker.id) ?? 0);
     broker.ports.timers.after(delayMs, () => {
       if (image.index <= broker.image.index) return;
-      const delta = difference(broker.image, image);
+      const delta = metadataDeltaBetween(broker.image, image);
       broker.image = image;
       broker.manager.applyImage(delta, image);
     });
@@ -315,9 +319,9 @@ export class PartitionWorld {
       );
       const { producers } = this.#options;
       if (producers !== undefined) {
-        const stateBudgets = new StateBudgets(producers.heapBytesOf(id));
+        const stateBudgets = new StateMemoryBudgets(producers.heapBytesOf(id));
         directory.limitProducers(
-          new ProducerBudget(producers.minAgeMs, { ...ports, stateBudgets }),
+          new ProducerStateMemoryBudget(producers.minAgeMs, { ...ports, stateBudgets }),
         );
       }
       const manager = new PartitionManager(
@@ -562,7 +566,7 @@ export class TestClient {
   /** Gets a new producer id from broker `id`, and waits until all brokers know of it. */
   async producer(
     id: number,
-  ): Promise<Required<Pick<BatchOptions, 'producerId' | 'producerEpoch'>>> {
+  ): Promise<Required<Pick<BatchBuilderOptions, 'producerId' | 'producerEpoch'>>> {
     const channel = this.ports.transport.dial(`broker-${id}:9093`);
     const { initProducerId } = ProduceService;
     const made = await channel.call(initProducerId, initProducerIdRequest(), { deadlineMs: 1000 });
@@ -579,7 +583,7 @@ export class TestClient {
   }
 
   /** Builds a batch of records with these values. */
-  batch(values: readonly string[], options: BatchOptions = {}): Uint8Array {
+  batch(values: readonly string[], options: BatchBuilderOptions = {}): Uint8Array {
     const builder = new BatchBuilder();
     const timestampMs = this.ports.clock.wallMs();
     for (const value of values) builder.append(null, value, NO_HEADERS, timestampMs);
@@ -589,7 +593,7 @@ export class TestClient {
   /** Like `batch`, compressed with gzip. `compress` converts the records section. */
   compressedBatch(
     values: readonly string[],
-    options: BatchOptions = {},
+    options: BatchBuilderOptions = {},
     compress: (records: Uint8Array) => Uint8Array = gzipSync,
   ): Uint8Array {
     const records = compress(this.batch(values).subarray(BATCH_OVERHEAD));

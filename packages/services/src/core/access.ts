@@ -11,7 +11,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Counter, Principal } from '@relevo/base/ports';
-import { CLUSTER_NAME } from '@relevo/base/rights';
+import { ACL_CLUSTER_RESOURCE_NAME } from '@relevo/base/rights';
 import type { Action, ResourceType } from '@relevo/base/rights';
 import { EMPTY_IMAGE, type ClusterImage, type LiveTopic } from '@relevo/controller/image';
 import type { QuotaName } from '@relevo/controller/parts/security';
@@ -20,7 +20,7 @@ import type { AuditEvent } from '@relevo/domain/audit-event';
 import type { AclMode } from '@relevo/node/config/security-config';
 import type { Caller } from './caller.ts';
 import { ACL_ACTIONS_BY_OPERATION } from './operations.ts';
-import type { Operation, RequiredAclActions } from './operations.ts';
+import type { AclGuardedOperation, RequiredAclActions } from './operations.ts';
 
 export interface Authorizer {
   /** Whether the caller may do the action on the named resource. For the type `cluster`, `name` is ''. */
@@ -61,7 +61,12 @@ export interface AccessControlDeps {
   readonly denials: Counter;
 }
 
-type Demand = readonly [caller: Caller, operation: Operation, type: ResourceType, name: string];
+type Demand = readonly [
+  caller: Caller,
+  operation: AclGuardedOperation,
+  type: ResourceType,
+  name: string,
+];
 
 interface Watched {
   readonly reads: Map<string, Demand>;
@@ -117,12 +122,12 @@ export class AccessControl {
    * gives the true answer even with `acl.mode=learn`, which logs missing ACLs instead of denying
    * access. That way the topic or group is checked next, and its missing ACL is logged.
    */
-  hasClusterRight(caller: Caller, operation: Operation): boolean {
+  hasClusterRight(caller: Caller, operation: AclGuardedOperation): boolean {
     return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
   }
 
   /** Whether the caller may do the operation on at least one resource of this type. */
-  allowsSome(caller: Caller, operation: Operation, type: ResourceType): boolean {
+  allowsSome(caller: Caller, operation: AclGuardedOperation, type: ResourceType): boolean {
     return (
       this.allows(caller, operation, type) ||
       this.#authorizer?.allowsSome?.(caller, actionOf(operation, type), type) === true
@@ -133,7 +138,7 @@ export class AccessControl {
    * Whether the caller may do the operation. Nothing is audited, so this suits listings, which
    * leave out what the caller may not see.
    */
-  allows(caller: Caller, operation: Operation, type: ResourceType, name = ''): boolean {
+  allows(caller: Caller, operation: AclGuardedOperation, type: ResourceType, name = ''): boolean {
     return this.hasRight(caller, actionOf(operation, type), type, name);
   }
 
@@ -143,7 +148,7 @@ export class AccessControl {
    */
   refusal(
     caller: Caller,
-    operation: Operation,
+    operation: AclGuardedOperation,
     type: ResourceType,
     name = '',
   ): ApiError | undefined {
@@ -182,13 +187,13 @@ export class AccessControl {
    */
   auditDenial(
     caller: Caller,
-    operation: Operation,
+    operation: AclGuardedOperation,
     type: ResourceType,
     name: string,
   ): ApiError | undefined {
     const isDenied = this.mode === 'enforce';
     const action = actionOf(operation, type);
-    const right = { action, type, name: type === 'cluster' ? CLUSTER_NAME : name };
+    const right = { action, type, name: type === 'cluster' ? ACL_CLUSTER_RESOURCE_NAME : name };
     this.#deps?.audit.record(isDenied ? 'denied' : 'wouldDeny', caller, { operation, right });
     if (!isDenied) return undefined;
     this.#deps?.denials.add(1);
@@ -196,7 +201,7 @@ export class AccessControl {
   }
 
   /** Throws an authorization error unless the caller may do the operation on the resource. */
-  check(caller: Caller, operation: Operation, type: ResourceType, name = ''): void {
+  check(caller: Caller, operation: AclGuardedOperation, type: ResourceType, name = ''): void {
     const refusal = this.refusal(caller, operation, type, name);
     if (refusal !== undefined) throw refusal;
   }
@@ -264,7 +269,7 @@ export class AccessControl {
 }
 
 export function authorizationError(
-  operation: Operation,
+  operation: AclGuardedOperation,
   type: ResourceType,
   name: string,
 ): ApiError {
@@ -303,7 +308,7 @@ const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
   subject: 'SUBJECT_AUTHORIZATION_FAILED',
 };
 
-function actionOf(operation: Operation, type: ResourceType): Action {
+function actionOf(operation: AclGuardedOperation, type: ResourceType): Action {
   const row: RequiredAclActions = ACL_ACTIONS_BY_OPERATION[operation];
   const action = row[type];
   assert(action !== undefined, 'the row of an operation names each of its resources');

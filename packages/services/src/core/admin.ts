@@ -16,11 +16,11 @@ import type {
 import {
   CHOSEN_REPLICAS_LEVEL,
   METADATA_VERSION,
-  levelOf,
+  finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
-import { isEligible } from '@relevo/controller/image';
+import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { topicNamed } from '@relevo/controller/refusals';
 import { replicaWarnings } from '@relevo/controller/topics/replica-limits';
 import { settingWarnings } from '@relevo/controller/settings/setting-warnings';
@@ -32,10 +32,13 @@ import {
 } from '@relevo/controller/topics/topic-commands';
 import { describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import type { DescribedSetting } from '@relevo/controller/settings/topic-config';
-import { checkNameLength, checkTopicName } from '@relevo/controller/topics/topic-names';
-import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
+import { checkTopicNameLength, checkTopicName } from '@relevo/controller/topics/topic-names';
+import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { checkAddsVoters, hasObservers } from '@relevo/node/controller/voter-changes';
+import {
+  checkAddingVotersSupported,
+  supportsQuorumObservers,
+} from '@relevo/node/controller/voter-changes';
 import type { ControllerAdminClient, TopicToCreate } from '@relevo/node/lifecycle/admin-client';
 import { addressOnListener } from '@relevo/node/metadata/broker-address';
 import {
@@ -49,8 +52,12 @@ import { authorizeSchemaContext } from './schema-rights.ts';
 import type { Caller } from './caller.ts';
 import { describeNode } from './node-description.ts';
 import type { NodeDescription, NodeState } from './node-description.ts';
-import type { Operation } from './operations.ts';
-import { REQUEST_SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import type { AclGuardedOperation } from './operations.ts';
+import {
+  REQUEST_SETTINGS_MAX,
+  checkRequestEntryCount,
+  distinctRequestEntries,
+} from './request-limits.ts';
 import type { CurrentSettings, ResolvedSettingChange } from './setting-changes.ts';
 
 export type { ElectionOutcome } from '@relevo/controller/commands';
@@ -157,7 +164,7 @@ export class ClusterAdminService {
   /** Throws unless the caller may create this topic. */
   checkCreates(caller: Caller, name: string): void {
     const { access } = this.#deps;
-    checkNameLength(name);
+    checkTopicNameLength(name);
     if (access.hasClusterRight(caller, 'createTopic')) return;
     access.check(caller, 'createTopic', 'topic', name);
   }
@@ -165,7 +172,7 @@ export class ClusterAdminService {
   /** Throws unless the caller is authorized to delete this topic. */
   checkDeletes(caller: Caller, name: string): void {
     const { access } = this.#deps;
-    checkNameLength(name);
+    checkTopicNameLength(name);
     if (access.hasClusterRight(caller, 'deleteTopic')) return;
     access.check(caller, 'deleteTopic', 'topic', name);
   }
@@ -173,7 +180,7 @@ export class ClusterAdminService {
   async createTopic(caller: Caller, topic: NewTopic): Promise<CreatedTopic> {
     const { access, controller, random, defaults } = this.#deps;
     this.checkCreates(caller, topic.name);
-    checkCount('settings', topic.config.size, REQUEST_SETTINGS_MAX);
+    checkRequestEntryCount('settings', topic.config.size, REQUEST_SETTINGS_MAX);
     authorizeSchemaContext(this.#deps, caller, topic.name, topic.config);
     const assignment = checkedAssignment(topic.assignment);
     const count = access.beginMutation(caller);
@@ -202,7 +209,7 @@ export class ClusterAdminService {
   /** Deletes a topic and returns its id. If `id` is given, a topic with another id is refused. */
   async deleteTopic(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
     const { access } = this.#deps;
-    checkNameLength(name);
+    checkTopicNameLength(name);
     if (!access.hasClusterRight(caller, 'deleteTopic')) {
       // As in Kafka, if the topic does not exist, a caller who may describe it gets the
       // unknown-topic error, even without the right to delete it.
@@ -216,7 +223,7 @@ export class ClusterAdminService {
 
   async #delete(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
     const { access, controller, image: current } = this.#deps;
-    checkDeletionEnabled(this.#deps.config);
+    checkTopicDeletionEnabled(this.#deps.config);
     const count = access.beginMutation(caller);
     const partitions = current().topicsByName.get(name)?.partitions.length ?? 0;
     const deleted = await access.audited(
@@ -294,7 +301,7 @@ export class ClusterAdminService {
     await this.#check(caller, 'alterSettings', topic);
     const values = typeof wanted === 'function' ? wanted(await this.#settingsOf(topic)) : wanted;
     const change = { topic, ...values };
-    checkCount('settings', change.set.size + change.unset.length, REQUEST_SETTINGS_MAX);
+    checkRequestEntryCount('settings', change.set.size + change.unset.length, REQUEST_SETTINGS_MAX);
     authorizeSchemaContext(this.#deps, caller, topic, change.set);
     if (!validateOnly) {
       await this.#deps.access.audited(
@@ -330,7 +337,7 @@ export class ClusterAdminService {
   /** Describes the named topics or, if `names` is empty, all topics that the caller may see. */
   async describeTopics(caller: Caller, names: readonly string[]): Promise<DescribedTopic[]> {
     const { access, untilCurrent } = this.#deps;
-    const wanted = distinct('topics', names);
+    const wanted = distinctRequestEntries('topics', names);
     for (const name of wanted) await this.#check(caller, 'describeTopic', name);
     await untilCurrent();
     const image = this.#deps.image();
@@ -343,7 +350,7 @@ export class ClusterAdminService {
       .map((topic) => ({
         topic,
         config: this.#visibleSettings(caller, topic) ?? [],
-        isMirrored: readOnlyTopic(image, topic.id) !== undefined,
+        isMirrored: unpromotedMirrorTopic(image, topic.id) !== undefined,
       }));
   }
 
@@ -412,8 +419,8 @@ export class ClusterAdminService {
     partitions: readonly number[],
   ): Promise<ElectPreferredAnswer> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
-    checkNameLength(topic);
-    const wanted = distinct('partitions', partitions);
+    checkTopicNameLength(topic);
+    const wanted = distinctRequestEntries('partitions', partitions);
     return this.#deps.access.audited(
       caller,
       'electLeaders',
@@ -441,9 +448,9 @@ export class ClusterAdminService {
   async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
     this.#checkVoterChange(caller, voter);
     // If `metadata.version` seems too low for adding voters, refresh the metadata: it may be stale.
-    if (!hasObservers(this.#deps.image())) await this.#deps.untilCurrent();
+    if (!supportsQuorumObservers(this.#deps.image())) await this.#deps.untilCurrent();
     // Check `metadata.version` before forwarding, because an older controller lacks this RPC.
-    checkAddsVoters(this.#deps.image());
+    checkAddingVotersSupported(this.#deps.image());
     await this.#deps.access.audited(
       caller,
       'addVoter',
@@ -477,8 +484,8 @@ export class ClusterAdminService {
   }
 
   /** Authorizes the operation on the topic. If the caller is subject to ACLs, also checks that the topic exists. */
-  async #check(caller: Caller, operation: Operation, name: string): Promise<void> {
-    checkNameLength(name);
+  async #check(caller: Caller, operation: AclGuardedOperation, name: string): Promise<void> {
+    checkTopicNameLength(name);
     this.#deps.access.check(caller, operation, 'topic', name);
     await this.#checkExists(caller, name);
   }
@@ -547,7 +554,7 @@ export class ClusterAdminService {
   mayYetRegister(wanted: number = this.#deps.defaults.replicationFactor): boolean {
     const image = this.#deps.image();
     const known = [...image.brokers.keys()];
-    if (known.filter((id) => isEligible(image, id)).length >= wanted) return false;
+    if (known.filter((id) => isBrokerEligibleToLead(image, id)).length >= wanted) return false;
     const ageMs = this.#deps.clock.monotonicMs() - this.#startedMs;
     return known.length >= wanted || ageMs < STARTING_MS;
   }
@@ -581,7 +588,7 @@ function lackOfBrokers(image: ClusterImage, wanted: number, refusal: ApiError): 
  * which an older controller would silently ignore.
  */
 function checkMayChoose({ features }: ClusterImage): void {
-  if (levelOf(features, METADATA_VERSION) >= CHOSEN_REPLICAS_LEVEL) return;
+  if (finalizedFeatureLevel(features, METADATA_VERSION) >= CHOSEN_REPLICAS_LEVEL) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
     `choosing the replicas of new partitions needs ${METADATA_VERSION} ${CHOSEN_REPLICAS_LEVEL}: it is possible when ` +
@@ -591,8 +598,8 @@ function checkMayChoose({ features }: ClusterImage): void {
 
 /** Validates the size and the broker ids of a replica assignment that a client has sent. */
 function checkedAssignment(assignment: readonly (readonly number[])[]): BrokerId[][] {
-  checkCount('partitions', assignment.length);
+  checkRequestEntryCount('partitions', assignment.length);
   const replicas = assignment.reduce((sum, each) => sum + each.length, 0);
-  checkCount('replicas', replicas, REQUEST_REPLICAS_MAX);
+  checkRequestEntryCount('replicas', replicas, REQUEST_REPLICAS_MAX);
   return assignment.map((ids) => ids.map(checkedBrokerId));
 }

@@ -5,9 +5,9 @@
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { forbiddenContexts } from '@relevo/controller/schemas/contexts';
-import { checkNameLength } from '@relevo/controller/topics/topic-names';
-import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
+import { forbiddenSchemaContexts } from '@relevo/controller/schemas/contexts';
+import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
+import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { ArchiveAdminClient, NO_OBJECT_STORE_RESPONSE } from '@relevo/node/lifecycle/admin-archive';
 import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';
 import type { Caller } from './caller.ts';
@@ -100,7 +100,7 @@ export class BackupService {
     const { access, admin, random, image } = this.#deps;
     const { point, topic } = request;
     const newName = request.newName || topic;
-    checkNameLength(topic);
+    checkTopicNameLength(topic);
     access.check(caller, 'restoreTopic', 'topic', topic);
     admin.checkCreates(caller, newName);
     const topicId =
@@ -109,7 +109,7 @@ export class BackupService {
     const closed =
       newName === topic
         ? []
-        : forbiddenContexts(image(), newName, subjectReadCheckFor(access, caller));
+        : forbiddenSchemaContexts(image(), newName, subjectReadCheckFor(access, caller));
     const count = access.beginMutation(caller);
     const details = { point, name: topic, newName, topicId };
     const restoring = this.#controller
@@ -140,7 +140,7 @@ export class BackupService {
     const { access, settings } = this.#deps;
     this.#deps.admin.checkDeletes(caller, topic);
     access.check(caller, 'alterBackups', 'cluster');
-    checkDeletionEnabled(settings.current);
+    checkTopicDeletionEnabled(settings.current);
     return access.audited(
       caller,
       'eraseTopic',
@@ -176,7 +176,7 @@ export class BackupService {
   async release(caller: Caller, request: RequestOf<'releaseFolder'>): AnswerOf<'releaseFolder'> {
     const { access, settings } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
-    checkDeletionEnabled(settings.current);
+    checkTopicDeletionEnabled(settings.current);
     return access.audited(
       caller,
       'releaseFolder',

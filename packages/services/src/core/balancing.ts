@@ -4,7 +4,11 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { checkDegradationLevel } from '@relevo/controller/brokers/degradation';
-import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  VACANT_VOTES_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { Caller } from './caller.ts';
 import { requireReassignmentSupport } from './reassignment-service.ts';
@@ -52,7 +56,7 @@ export class BalancingService {
     access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
     await freshness.untilCurrent();
-    if (levelOf(image().features, METADATA_VERSION) < VACANT_VOTES_LEVEL) {
+    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < VACANT_VOTES_LEVEL) {
       throw new ApiError(
         'UNSUPPORTED_VERSION',
         `a dry run of a decommission needs ${METADATA_VERSION} ${VACANT_VOTES_LEVEL}: upgrade all nodes first`,

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { checkBrokerSettingsLevel } from '@relevo/controller/settings/broker-setting-commands';
+import { checkBrokerSettingsSupported } from '@relevo/controller/settings/broker-setting-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
@@ -15,7 +15,11 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { AccessControl } from './access.ts';
 import type { ClusterAdminService } from './admin.ts';
 import type { Caller } from './caller.ts';
-import { REQUEST_SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import {
+  REQUEST_SETTINGS_MAX,
+  checkRequestEntryCount,
+  distinctRequestEntries,
+} from './request-limits.ts';
 import type { CurrentSettings, ResolvedSettingChange } from './setting-changes.ts';
 
 export interface BrokerSettingsServiceDeps {
@@ -52,7 +56,7 @@ export class BrokerSettingsService {
         `this is broker ${own}, which does not know the settings of broker ${broker}: send the request to broker ${broker}`,
       );
     }
-    const wanted = distinct('settings', names);
+    const wanted = distinctRequestEntries('settings', names);
     for (const name of wanted) checkSettingName(name);
     await freshness.untilCurrent().catch((error: unknown) => {
       // If no controller answers, the node can still describe the settings that it runs with.
@@ -77,11 +81,11 @@ export class BrokerSettingsService {
     access.check(caller, 'alterSettings', 'cluster');
     const owner = ownerOf(broker);
     await freshness.untilCurrent();
-    checkBrokerSettingsLevel(image());
+    checkBrokerSettingsSupported(image());
     const stored = [...(image().brokerSettings.get(owner) ?? [])];
     const present = stored.map(([name, value]) => ({ name, value, isDefault: false }));
     const { set, unset } = typeof wanted === 'function' ? wanted(present) : wanted;
-    checkCount('settings', set.size + unset.length, REQUEST_SETTINGS_MAX);
+    checkRequestEntryCount('settings', set.size + unset.length, REQUEST_SETTINGS_MAX);
     if (caller.protocol !== 'kafka') checkRelevoSettingRules(set, image());
     if (set.has('acl.mode') || unset.includes('acl.mode')) {
       access.check(caller, 'alterRights', 'cluster');

@@ -8,12 +8,12 @@ import type { Caller } from '@relevo/node/peers/calls/common';
 
 export type { Caller };
 
-export const userOf = (principal: Principal): string =>
+export const userNameOfPrincipal = (principal: Principal): string =>
   principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
 
 export function auditActorOf({ principal, host = '' }: Caller): Actor {
   const { roles = [], isAdmin = false } = principal.kind === 'user' ? principal : {};
-  return { user: userOf(principal), roles, isAdmin, host };
+  return { user: userNameOfPrincipal(principal), roles, isAdmin, host };
 }
 
 /**

@@ -21,7 +21,7 @@ import type { LogDirsDeps } from './log-dirs.ts';
 import { MetadataWatches } from './metadata-watches.ts';
 import { ReassignmentService } from './reassignment-service.ts';
 import type { NodeState } from './node-description.ts';
-import { registerOverloadMetrics, currentOverloads, type OverloadDeps } from './overloads.ts';
+import { registerOverloadMetrics, currentBrokerOverloads, type OverloadDeps } from './overloads.ts';
 import { TopicMetadataService } from './topic-metadata-service.ts';
 import { DeletedTopicService } from './deleted-topic-service.ts';
 
@@ -83,7 +83,7 @@ export function createClusterServices(
       aclMode: deps.access.mode,
       offline: health.offline,
       disk: health.disk,
-      overloads: currentOverloads(deps),
+      overloads: currentBrokerOverloads(deps),
       wrongClocks: deps.wrongClocks(),
       ...health.repairs,
     }),

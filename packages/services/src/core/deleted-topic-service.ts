@@ -2,10 +2,10 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { HiddenTopic } from '@relevo/controller/image';
-import { oldestFirst } from '@relevo/controller/topics/purge-policy';
+import { deletedTopicsOldestFirst } from '@relevo/controller/topics/purge-policy';
 import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
-import { checkNameLength } from '@relevo/controller/topics/topic-names';
-import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
+import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
+import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import { deletedTopicRetentionMs } from '@relevo/node/config/erasure-limits';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -51,7 +51,7 @@ export class DeletedTopicService {
   async list(caller: Caller): Promise<DeletedTopic[]> {
     const { access, image, freshness } = this.#deps;
     await freshness.untilCurrent();
-    return oldestFirst(image())
+    return deletedTopicsOldestFirst(image())
       .filter(({ deletion }) => access.allows(caller, 'describeTopic', 'topic', deletion.name))
       .map(({ id, partitions, deletion: { name, deletedMs } }) => ({
         topic: name,
@@ -71,7 +71,7 @@ export class DeletedTopicService {
     const { access, admin, controller, image, freshness } = this.#deps;
     const { topic: name } = wanted;
     const newName = wanted.newName === '' ? name : wanted.newName;
-    checkNameLength(name);
+    checkTopicNameLength(name);
     access.check(caller, 'restoreTopic', 'topic', name);
     admin.checkCreates(caller, newName);
     if (newName !== name) admin.checkDeletes(caller, name);
@@ -102,7 +102,7 @@ export class DeletedTopicService {
     const { access, admin, controller, settings, freshness } = this.#deps;
     const { topic: name } = wanted;
     admin.checkDeletes(caller, name);
-    checkDeletionEnabled(settings.current);
+    checkTopicDeletionEnabled(settings.current);
     await freshness.untilCurrent();
     for (const { id: topicId, deletion } of this.#find(wanted)) {
       const purging = controller.for(caller).purgeTopic({ topicId, deletedMs: deletion.deletedMs });
@@ -116,7 +116,7 @@ export class DeletedTopicService {
   }
 
   #find({ topic, topicId }: NamedTopic): [HiddenTopic, ...HiddenTopic[]] {
-    const [first, ...others] = oldestFirst(this.#deps.image()).filter(
+    const [first, ...others] = deletedTopicsOldestFirst(this.#deps.image()).filter(
       ({ id, deletion }) => deletion.name === topic && (topicId === '' || topicId === id),
     );
     if (first !== undefined) return [first, ...others];

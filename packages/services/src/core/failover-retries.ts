@@ -10,7 +10,7 @@ const RETRY_TIMEOUT_MS = 10_000;
 export type RetryDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
 
 /** Retries `call` long enough to outlast a failover. NOT_FOUND and RESOURCE_EXHAUSTED errors are not retried. */
-export function withRetries<Result>(
+export function withFailoverRetries<Result>(
   deps: RetryDeps,
   call: () => Promise<Result>,
   signal?: AbortSignal,

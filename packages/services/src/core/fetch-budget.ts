@@ -7,7 +7,7 @@
  *
  * Reads for replication and by coordinators do not count towards these limits.
  */
-import type { Measured, Ports } from '@relevo/base/ports';
+import type { MetricMeasurement, Ports } from '@relevo/base/ports';
 import { MemoryPool } from './memory-pool.ts';
 
 /**
@@ -41,8 +41,9 @@ export function createFetchBudget(
     fetched: new MemoryPool({ bytesMax: sixth, graceMs: 0 }, deps),
     decoded: new MemoryPool({ bytesMax: sixth, graceMs: 0 }, deps),
   };
-  const byPool = (field: 'bytes' | 'bytesMax' | 'waiting' | 'reclaims') => (): Measured[] =>
-    Object.entries(pools).map(([pool, values]) => ({ value: values[field], labels: { pool } }));
+  const byPool =
+    (field: 'bytes' | 'bytesMax' | 'waiting' | 'reclaims') => (): MetricMeasurement[] =>
+      Object.entries(pools).map(([pool, values]) => ({ value: values[field], labels: { pool } }));
   const { metrics } = deps;
   metrics.measure(
     'relevo_fetch_memory_bytes',

@@ -39,7 +39,7 @@ import type { WaitingFetch } from '@relevo/replication/purgatory';
 import type { Caller } from './caller.ts';
 import type { FetchBudget } from './fetch-budget.ts';
 import type { MemoryReservation } from './memory-pool.ts';
-import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
+import { REQUEST_ENTRIES_PER_TURN, checkRequestEntryCount } from './request-limits.ts';
 import { RemoteFetchWaits } from './remote-fetch-waits.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
@@ -51,7 +51,7 @@ export type EmptyBatchPolicy = NonNullable<ReadOptions['skipsEmpty']>;
  */
 export const FETCH_BYTES_MAX: number = 8 * 1024 * 1024 - 64 * 1024;
 /** Limit for the bytes of one partition in a response, if the request sets none. */
-export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
+export const FETCH_PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
 /**
  * How long a follower delays the error for a consumer's fetch during a leader election. Without a
@@ -313,7 +313,7 @@ export class FetchRequestHandler {
     reply: FetchReply,
     outlet?: FetchBackpressure,
   ): () => void {
-    checkCount('partitions', request.partitions.length);
+    checkRequestEntryCount('partitions', request.partitions.length);
     this.#requests.add(1);
     const waitMs = Math.min(request.maxWaitMs, FETCH_WAIT_MAX_MS);
     const sinceMs = this.#deps.clock.monotonicMs();
@@ -439,7 +439,8 @@ export class FetchRequestHandler {
   #readAhead(caller: Caller, { readAheads }: Gathered): void {
     if (readAheads.length === 0) return;
     const { timers, threadBudget } = this.#deps;
-    const start = (): void => readAheads.splice(0, ENTRIES_PER_TURN).forEach((read) => read());
+    const start = (): void =>
+      readAheads.splice(0, REQUEST_ENTRIES_PER_TURN).forEach((read) => read());
     timers.soon(() => threadBudget.start(caller, 'read-ahead', start));
   }
 
@@ -472,7 +473,7 @@ export class FetchRequestHandler {
         });
       }
       add(found, target, refusal ? refusalWith(refusal) : this.#withEnds(target, outcome));
-      if ((at + 1) % ENTRIES_PER_TURN !== 0 || at + 1 === partitions.length) continue;
+      if ((at + 1) % REQUEST_ENTRIES_PER_TURN !== 0 || at + 1 === partitions.length) continue;
       return nextTurn(this.#deps.timers).then(() => this.#gather(fetch, at + 1, found));
     }
     return found;
@@ -504,7 +505,7 @@ export class FetchRequestHandler {
     const limit = upTo === 'stable' ? STABLE_BYTES_MAX - abortedBytes : FETCH_BYTES_MAX;
     // A `maxBytes` of 0 means that the client sets no limit of its own.
     const responseMax = Math.min(request.maxBytes || limit, limit, found.bytesMax);
-    const partitionMax = Math.min(responseMax, target.maxBytes || PARTITION_BYTES_DEFAULT);
+    const partitionMax = Math.min(responseMax, target.maxBytes || FETCH_PARTITION_BYTES_DEFAULT);
     const maxBytes = mayRead ? Math.max(0, Math.min(responseMax - bytes, partitionMax)) : 0;
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number, cached?: Uint8Array): Uint8Array | undefined => {

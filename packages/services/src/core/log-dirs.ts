@@ -3,14 +3,14 @@ import { ApiError } from '@relevo/base/errors';
 import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
 import type { Disk } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import { INVALID_TOKEN, parseReceiptToken } from '@relevo/record/receipt-token';
+import { INVALID_RECEIPT_TOKEN_MESSAGE, parseReceiptToken } from '@relevo/record/receipt-token';
 import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicLogSizes } from '@relevo/replicas/log-sizes';
 import type { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { ReceiptCheck } from '@relevo/replicas/integrity/receipt-reader';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
-import { checkCount, distinct } from './request-limits.ts';
+import { checkRequestEntryCount, distinctRequestEntries } from './request-limits.ts';
 
 export interface LogDir {
   readonly nodeId: number;
@@ -54,7 +54,7 @@ export class LogDirs {
       directory: directory.root,
       capacityBytes: disk.capacityBytes(directory.root),
       freeBytes: disk.freeBytes(directory.root),
-      topics: partitions?.logSizes(new Set(distinct('topics', topics))) ?? [],
+      topics: partitions?.logSizes(new Set(distinctRequestEntries('topics', topics))) ?? [],
     };
   }
 
@@ -68,7 +68,7 @@ export class LogDirs {
   ): Promise<{ readonly nodeId: number; readonly findings: readonly ReceiptCheck[] }> {
     const { access, partitions } = this.#deps;
     const nodeId = this.#nodeId;
-    checkCount('tokens', tokens.length, RECEIPTS_PER_REQUEST_MAX);
+    checkRequestEntryCount('tokens', tokens.length, RECEIPTS_PER_REQUEST_MAX);
     if (partitions === undefined) {
       throw new ApiError('INVALID_REQUEST', `node ${nodeId} is not a broker: ask the replicas`);
     }
@@ -83,5 +83,5 @@ export class LogDirs {
 function claimOf(token: string, index: number): ReceiptTokenContent {
   const claim = parseReceiptToken(token);
   if (claim !== undefined) return claim;
-  throw new ApiError('INVALID_REQUEST', `tokens[${index}]: ${INVALID_TOKEN}`);
+  throw new ApiError('INVALID_REQUEST', `tokens[${index}]: ${INVALID_RECEIPT_TOKEN_MESSAGE}`);
 }

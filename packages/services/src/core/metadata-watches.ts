@@ -9,10 +9,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
-import { isNeverLed } from '@relevo/controller/image';
+import { hasNeverHadLeader } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { Caller } from './caller.ts';
-import { distinct } from './request-limits.ts';
+import { distinctRequestEntries } from './request-limits.ts';
 import type { DescribedMetadata, Topic, TopicMetadataService } from './topic-metadata-service.ts';
 
 /**
@@ -79,7 +79,9 @@ export const partitionsEverLed = (
   { partitions }: Topic,
   numbers: readonly number[] = [...partitions.keys()],
 ): readonly number[] =>
-  numbers.filter((number) => partitions[number] !== undefined && !isNeverLed(partitions[number]));
+  numbers.filter(
+    (number) => partitions[number] !== undefined && !hasNeverHadLeader(partitions[number]),
+  );
 
 export class MetadataWatches {
   readonly #deps: MetadataWatchesDeps;
@@ -102,7 +104,12 @@ export class MetadataWatches {
     watcher: MetadataWatchClient,
   ): { readonly onDrain: () => void; readonly onEnd: () => void } {
     const state = { isBehind: false, sentSinceHeartbeat: true, doubtMs: 0 };
-    const watch: Watch = { caller, names: new Set(distinct('topics', names)), watcher, ...state };
+    const watch: Watch = {
+      caller,
+      names: new Set(distinctRequestEntries('topics', names)),
+      watcher,
+      ...state,
+    };
     this.#sendAll(watch);
     this.#watches.add(watch);
     if (this.#heartbeat === undefined && !this.#closed) this.#sendHeartbeats();

@@ -4,7 +4,7 @@ import { VERSION } from '@relevo/base/version';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { insecureListeners } from '@relevo/node/config/listener-security';
 import type { NodeConfig, Voter } from '@relevo/node/config/node-config';
-import type { Overload, WrongClock } from '@relevo/node/peers/calls/inspection';
+import type { BrokerOverload, SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
 
 /** The parts of the description that change while the node runs. */
 export interface NodeState {
@@ -34,8 +34,8 @@ export interface NodeState {
   readonly tlsRefusal: string;
   readonly expiryPause: ExpiryPause | undefined;
   readonly aclMode: string;
-  readonly overloads: readonly Overload[];
-  readonly wrongClocks: readonly WrongClock[];
+  readonly overloads: readonly BrokerOverload[];
+  readonly wrongClocks: readonly SkewedMachineClock[];
 }
 
 export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' | 'voters'> {

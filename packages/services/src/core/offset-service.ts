@@ -10,12 +10,12 @@ import type {
   TopicRef,
 } from '@relevo/node/peers/calls/records';
 import type {
-  DeletionOutcome,
-  EpochOutcome,
-  EpochQuery,
+  RecordDeletionOutcome,
+  LeaderEpochEndOutcome,
+  LeaderEpochEndQuery,
   FoundOffset,
   KnownProducer,
-  OffsetOutcome,
+  OffsetLookupOutcome,
   OffsetQuery,
   PartitionAddress,
   PartitionIo,
@@ -23,11 +23,11 @@ import type {
 } from '@relevo/replicas/partition-io';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
-import type { Operation } from './operations.ts';
-import { checkCount } from './request-limits.ts';
+import type { AclGuardedOperation } from './operations.ts';
+import { checkRequestEntryCount } from './request-limits.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
-export type { DeletionOutcome, FoundOffset, OffsetOutcome, OffsetQuery, ReadRefusal };
+export type { RecordDeletionOutcome, FoundOffset, OffsetLookupOutcome, OffsetQuery, ReadRefusal };
 
 export interface OffsetServiceDeps {
   readonly topics: Pick<TopicMetadataService, 'refusal' | 'nameOf'>;
@@ -49,7 +49,7 @@ export class OffsetService {
   list(
     caller: Caller,
     queries: readonly (OffsetQuery & TopicRef)[],
-  ): Promise<readonly OffsetOutcome[]> {
+  ): Promise<readonly OffsetLookupOutcome[]> {
     const { partitions } = this.#deps;
     return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.offsetsFor(allowed));
   }
@@ -68,8 +68,8 @@ export class OffsetService {
   /** Looks up the end offsets of leader epochs, as Kafka's OffsetForLeaderEpoch does (KIP-101). */
   epochEnds(
     caller: Caller,
-    queries: readonly (EpochQuery & TopicRef)[],
-  ): Promise<readonly EpochOutcome[]> {
+    queries: readonly (LeaderEpochEndQuery & TopicRef)[],
+  ): Promise<readonly LeaderEpochEndOutcome[]> {
     const { partitions } = this.#deps;
     return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.epochEnds(allowed));
   }
@@ -88,8 +88,8 @@ export class OffsetService {
     caller: Caller,
     deletions: readonly DeleteRecordsTarget[],
     timeoutMs: number,
-  ): Promise<readonly DeletionOutcome[]> {
-    const deleteIn = (at: DeleteRecordsTarget): Promise<DeletionOutcome> =>
+  ): Promise<readonly RecordDeletionOutcome[]> {
+    const deleteIn = (at: DeleteRecordsTarget): Promise<RecordDeletionOutcome> =>
       new Promise((done) => this.#deps.partitions.deleteBefore(at, at.before, timeoutMs, done));
     return this.#each(caller, 'deleteRecords', deletions, (all) => {
       const { access, topics } = this.#deps;
@@ -105,11 +105,11 @@ export class OffsetService {
 
   async #each<Target extends TopicRef, Outcome>(
     caller: Caller,
-    operation: Operation,
+    operation: AclGuardedOperation,
     targets: readonly Target[],
     carryOut: (allowed: readonly Target[]) => Promise<readonly Outcome[]>,
   ): Promise<readonly (Outcome | ReadRefusal)[]> {
-    checkCount('partitions', targets.length);
+    checkRequestEntryCount('partitions', targets.length);
     const refusals = targets.map((target) => this.#deps.topics.refusal(caller, operation, target));
     const outcomes = await carryOut(targets.filter((_, at) => refusals[at] === undefined));
     let next = 0;

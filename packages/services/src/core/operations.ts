@@ -8,7 +8,7 @@ import type { Action, ResourceType } from '@relevo/base/rights';
 /** The ACL action that an operation requires for each resource type, such as `{ topic: 'write' }`. */
 export type RequiredAclActions = { readonly [Type in ResourceType]?: Action };
 
-export type Operation = keyof typeof ACL_ACTIONS_BY_OPERATION;
+export type AclGuardedOperation = keyof typeof ACL_ACTIONS_BY_OPERATION;
 
 export const ACL_ACTIONS_BY_OPERATION = {
   // Permissions for writing and reading records.

@@ -5,10 +5,10 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { KINDS, STATE_KINDS } from '@relevo/base/state-budgets';
-import type { StateBudgets } from '@relevo/base/state-budgets';
-import type { ClientLoad, ThreadLoad } from '@relevo/base/thread-usage';
-import type { Overload } from '@relevo/node/peers/calls/inspection';
+import { BUDGETED_STATE_KINDS, BUDGETED_STATE_KIND_FACTS } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
+import type { ClientEventLoopLoad, ThreadLoad } from '@relevo/base/thread-usage';
+import type { BrokerOverload } from '@relevo/node/peers/calls/inspection';
 
 /** A broker is overloaded only if requests were queued for at least half of the measured period, and at least 3 s. */
 const [BACKLOG_SHARE, BACKLOG_MS] = [0.5, 3_000];
@@ -40,14 +40,14 @@ const ADVICE: readonly (readonly [request: RegExp, advice: string])[] = [
 ];
 
 export interface OverloadDeps extends Pick<Ports, 'threadBudget'> {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
 }
 
 /** Lists this broker's CPU and memory overloads. They name clients, so show them only to authorized callers. */
-export const currentOverloads = ({ threadBudget, stateBudgets }: OverloadDeps): Overload[] => [
-  ...ofThread(threadBudget.load()),
-  ...ofState(stateBudgets),
-];
+export const currentBrokerOverloads = ({
+  threadBudget,
+  stateBudgets,
+}: OverloadDeps): BrokerOverload[] => [...ofThread(threadBudget.load()), ...ofState(stateBudgets)];
 
 export function registerOverloadMetrics(deps: OverloadDeps & Pick<Ports, 'metrics'>): void {
   const { metrics, threadBudget } = deps;
@@ -55,7 +55,7 @@ export function registerOverloadMetrics(deps: OverloadDeps & Pick<Ports, 'metric
     'relevo_overloaded',
     '1 while clients overload the thread or have nearly filled a budget of state, else 0',
     () => {
-      const overloaded = new Set(currentOverloads(deps).map(({ resource }) => resource));
+      const overloaded = new Set(currentBrokerOverloads(deps).map(({ resource }) => resource));
       return ['thread', ...REPORTED_KINDS].map((resource) => ({
         labels: { resource },
         value: Number(overloaded.has(resource)),
@@ -83,7 +83,7 @@ export function registerOverloadMetrics(deps: OverloadDeps & Pick<Ports, 'metric
   );
 }
 
-function ofThread(load: ThreadLoad): Overload[] {
+function ofThread(load: ThreadLoad): BrokerOverload[] {
   const { windowMs, backlogMs, waitMeanMs, top } = load;
   if (backlogMs < Math.max(BACKLOG_MS, windowMs * BACKLOG_SHARE) || waitMeanMs < WAIT_MEAN_MS)
     return [];
@@ -112,7 +112,7 @@ function byRequest({ top }: ThreadLoad): [request: string, busyMs: number][] {
   return [...times].sort(([, one], [, other]) => other - one);
 }
 
-function clientText(row: ClientLoad, { windowMs, busyMs }: ThreadLoad): string {
+function clientText(row: ClientEventLoopLoad, { windowMs, busyMs }: ThreadLoad): string {
   const who = Object.entries({ client: row.clientId, user: row.user, host: row.host })
     .filter(([, name]) => name !== '')
     .map(([what, name]) =>
@@ -124,9 +124,11 @@ function clientText(row: ClientLoad, { windowMs, busyMs }: ThreadLoad): string {
   return `${percent(row.busyMs / (busyMs || 1))} ${row.request} (${rate}/s) from ${who.join(', ')}`;
 }
 
-const REPORTED_KINDS = KINDS.filter((kind) => STATE_KINDS[kind].isCache !== true);
+const REPORTED_KINDS = BUDGETED_STATE_KINDS.filter(
+  (kind) => BUDGETED_STATE_KIND_FACTS[kind].isCache !== true,
+);
 
-const ofState = (budgets: StateBudgets): Overload[] =>
+const ofState = (budgets: StateMemoryBudgets): BrokerOverload[] =>
   REPORTED_KINDS.flatMap((kind) => {
     const used = budgets.usedBytes(kind) / budgets.limitBytes(kind);
     if (used < NEARLY_FULL) return [];

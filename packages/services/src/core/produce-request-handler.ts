@@ -8,26 +8,26 @@ import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { ClientPartition } from '@relevo/node/peers/calls/records';
-import { SDK_PRODUCER } from '@relevo/replicas/partition-io';
+import { SDK_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import type {
   Acks,
   AppendOptions,
   AppendOutcome,
   AppendRefusal,
   PartitionIo,
-  ProducerRules,
+  ProducerProtocolRules,
   RecordCheck,
 } from '@relevo/replicas/partition-io';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import { ProducerBackpressure } from './producer-backpressure.ts';
-import type { PausableProducer, ProducerPool } from './producer-backpressure.ts';
+import type { PausableProducer, BackpressureWriteGroup } from './producer-backpressure.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
-export type { AppendOutcome, AppendRefusal, ProducerRules };
+export type { AppendOutcome, AppendRefusal, ProducerProtocolRules };
 
 /** Default limit for the bytes of unanswered batches on a broker (`inFlightBytesMax`). */
-export const IN_FLIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
+export const PRODUCE_IN_FLIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
 export const PRODUCE_TIMEOUT_DEFAULT_MS = 30_000;
 export const PRODUCE_TIMEOUT_MAX_MS = 300_000;
 /** Histogram buckets for produce latency, in seconds: 0.1 ms to 10 s, in factors of about three. */
@@ -42,7 +42,7 @@ export interface ProduceRequest extends ClientPartition, Pick<AppendOptions, 'is
   readonly acks: number;
   /** How long to wait for the batch to be replicated, in ms. 0 selects the default. */
   readonly timeoutMs: number;
-  readonly producerRules?: ProducerRules | undefined;
+  readonly producerRules?: ProducerProtocolRules | undefined;
   /** The producer's transactional id. Missing or empty if the batch is not in a transaction. */
   readonly transactionalId?: string;
   /**
@@ -106,7 +106,7 @@ export class ProduceRequestHandler {
     this.#deps = deps;
     const bytesMax =
       deps.inFlightBytesMax ??
-      scaledMemoryBudget(deps.memoryBytes ?? Infinity, IN_FLIGHT_BYTES_MAX);
+      scaledMemoryBudget(deps.memoryBytes ?? Infinity, PRODUCE_IN_FLIGHT_BYTES_MAX);
     this.#inFlight = new ProducerBackpressure(bytesMax, deps, deps.threadBudget?.usage);
     this.#appended = new ProducerBackpressure(bytesMax, deps);
     const { metrics } = deps;
@@ -156,7 +156,7 @@ export class ProduceRequestHandler {
    * Groups writes such as HTTP uploads into one producer for back-pressure. `onRelease` is called
    * when a pause ends.
    */
-  pool(onRelease: () => void): ProducerPool {
+  pool(onRelease: () => void): BackpressureWriteGroup {
     return this.#inFlight.pool(onRelease);
   }
 
@@ -235,7 +235,7 @@ export class ProduceRequestHandler {
         request.timeoutMs === 0
           ? PRODUCE_TIMEOUT_DEFAULT_MS
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
-      producerRules: request.producerRules ?? SDK_PRODUCER,
+      producerRules: request.producerRules ?? SDK_PRODUCER_RULES,
       check: request.check ?? this.#deps.checkFor?.(caller, request.topicId),
       isWithdrawn: request.isWithdrawn,
     };

@@ -22,7 +22,7 @@ const WINDOW_SHARE_MAX = 0.75;
  * Returns how full a buffer of `bytesMax` may get by accepting a write of `writeBytes`. Small
  * writes may overfill it by an eighth, so that large writes cannot crowd them out.
  */
-export const fillLimitFor = (writeBytes: number, bytesMax: number): number =>
+export const produceBufferFillLimit = (writeBytes: number, bytesMax: number): number =>
   writeBytes <= LIGHT_PRODUCER_BYTES_MAX ? bytesMax + bytesMax / 8 : bytesMax;
 
 /** A producer's connection or stream. */
@@ -33,7 +33,7 @@ export interface PausableProducer {
 }
 
 /** A set of writes, such as all large HTTP uploads, that back-pressure treats as one high-volume producer. */
-export interface ProducerPool {
+export interface BackpressureWriteGroup {
   readonly isHeld: boolean;
   /** Counts the bytes of a write as in flight. Pass the negated size when the write has finished. */
   add(bytes: number): void;
@@ -93,7 +93,7 @@ export class ProducerBackpressure {
    * Groups writes such as HTTP uploads into one producer for back-pressure. `onRelease` is called
    * when a pause ends.
    */
-  pool(onRelease: () => void): ProducerPool {
+  pool(onRelease: () => void): BackpressureWriteGroup {
     const outlet = { hold: (): void => undefined, release: onRelease };
     const sender = { outlet, bytes: 0, heavyUntilMs: Infinity, isHeld: false };
     this.#senders.set(outlet, sender);

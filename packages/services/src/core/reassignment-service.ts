@@ -3,16 +3,20 @@
  * broker accepts the calls, and forwards changes to the active controller.
  */
 import type { MoveOutcome } from '@relevo/controller/commands';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  REPLICA_MOVES_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkMovesLevel } from '@relevo/controller/moves/move-commands';
 import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
-import { checkNameLength } from '@relevo/controller/topics/topic-names';
+import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
-import { checkCount, distinct } from './request-limits.ts';
+import { checkRequestEntryCount, distinctRequestEntries } from './request-limits.ts';
 
 export type { MoveOutcome };
 
@@ -52,10 +56,10 @@ export class ReassignmentService {
   async alter(caller: Caller, wanted: RequestOf<'alterMoves'>): Promise<readonly MoveOutcome[]> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     const { partitions } = wanted;
-    checkCount('partitions', partitions.length);
+    checkRequestEntryCount('partitions', partitions.length);
     const count = partitions.reduce((sum, { replicas }) => sum + replicas.length, 0);
-    checkCount('replicas', count, REPLICAS_MAX);
-    for (const { topic } of partitions) checkNameLength(topic);
+    checkRequestEntryCount('replicas', count, REPLICAS_MAX);
+    for (const { topic } of partitions) checkTopicNameLength(topic);
     await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
@@ -70,7 +74,7 @@ export class ReassignmentService {
     wanted: RequestOf<'setReplicationFactor'>,
   ): ReturnType<ControllerAdminClient['setReplicationFactor']> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
-    checkNameLength(wanted.topic);
+    checkTopicNameLength(wanted.topic);
     await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
@@ -89,8 +93,8 @@ export class ReassignmentService {
     topics: readonly string[],
   ): ReturnType<ControllerAdminClient['listMoves']> {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
-    const names = distinct('topics', topics);
-    for (const name of names) checkNameLength(name);
+    const names = distinctRequestEntries('topics', topics);
+    for (const name of names) checkTopicNameLength(name);
     await requireReassignmentSupport(this.#deps);
     return this.#deps.controller.listMoves(names);
   }
@@ -128,6 +132,7 @@ export async function requireReassignmentSupport({
   image,
   freshness,
 }: ReassignmentServiceDeps): Promise<void> {
-  if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await freshness.untilCurrent();
+  if (finalizedFeatureLevel(image().features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL)
+    await freshness.untilCurrent();
   checkMovesLevel(image());
 }

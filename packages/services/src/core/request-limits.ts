@@ -9,7 +9,7 @@ export const REQUEST_ENTRIES_MAX = 20_000;
 /** Limit for the number of settings in one request. */
 export const REQUEST_SETTINGS_MAX = 1_000;
 /** How many entries of a large request are handled per event-loop turn. */
-export const ENTRIES_PER_TURN = 500;
+export const REQUEST_ENTRIES_PER_TURN = 500;
 
 /** A request has more entries than a limit allows. */
 export class RequestLimitError extends ApiError {}
@@ -18,7 +18,11 @@ export class RequestLimitError extends ApiError {}
  * Throws INVALID_REQUEST if `count` exceeds `max`. `what` names the entries in the message, for
  * example `partitions`.
  */
-export function checkCount(what: string, count: number, max: number = REQUEST_ENTRIES_MAX): void {
+export function checkRequestEntryCount(
+  what: string,
+  count: number,
+  max: number = REQUEST_ENTRIES_MAX,
+): void {
   if (count <= max) return;
   throw new RequestLimitError(
     'INVALID_REQUEST',
@@ -27,11 +31,11 @@ export function checkCount(what: string, count: number, max: number = REQUEST_EN
 }
 
 /** Removes duplicates from a request's list. Throws INVALID_REQUEST if the list is too long. */
-export function distinct<Entry extends string | number>(
+export function distinctRequestEntries<Entry extends string | number>(
   what: string,
   entries: readonly Entry[],
 ): Entry[] {
-  checkCount(what, entries.length);
+  checkRequestEntryCount(what, entries.length);
   return [...new Set(entries)];
 }
 

@@ -12,12 +12,12 @@ import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
-import type { Operation } from './operations.ts';
+import type { AclGuardedOperation } from './operations.ts';
 import type { TopicMetadataService } from './topic-metadata-service.ts';
 
 export interface RoutedRequest {
   readonly caller: Caller;
-  readonly operation: Operation;
+  readonly operation: AclGuardedOperation;
   /** The request's transactional id. Missing or empty if it is not part of a transaction. */
   readonly transactionalId?: string | null | undefined;
   /** Topics for which the caller must be authorized too, or else the request is not forwarded to the coordinator. */

@@ -1,6 +1,10 @@
 /** Stops clients from bypassing schema ACLs, for example by referencing a forbidden schema from their own. */
-import { CONTEXT_SETTING, contextOf, parseContextSetting } from '@relevo/domain/schema-contexts';
-import { contextOfTopic, exposedSubjects } from '@relevo/controller/schemas/contexts';
+import {
+  SCHEMA_CONTEXT_SETTING,
+  schemaContextOfSubject,
+  parseSchemaContextSetting,
+} from '@relevo/domain/schema-contexts';
+import { schemaContextOfTopic, subjectsExposedByTopic } from '@relevo/controller/schemas/contexts';
 import type { AccessControl, TopicLookupDeps } from './access.ts';
 import type { Caller } from './caller.ts';
 
@@ -37,8 +41,9 @@ export function authorizeSchemaContext(
   topic: string,
   settings: ReadonlyMap<string, string>,
 ): void {
-  const context = parseContextSetting(settings.get(CONTEXT_SETTING));
-  if (!context || context === contextOfTopic(image(), topic)) return;
-  for (const subject of exposedSubjects(image(), topic, subjectReadCheckFor(access, caller)))
-    if (contextOf(subject) === context) access.check(caller, 'readSchemas', 'subject', subject);
+  const context = parseSchemaContextSetting(settings.get(SCHEMA_CONTEXT_SETTING));
+  if (!context || context === schemaContextOfTopic(image(), topic)) return;
+  for (const subject of subjectsExposedByTopic(image(), topic, subjectReadCheckFor(access, caller)))
+    if (schemaContextOfSubject(subject) === context)
+      access.check(caller, 'readSchemas', 'subject', subject);
 }

@@ -26,7 +26,7 @@ export interface SettingChange {
  * Turns incremental changes into whole values to set and unset. Settings that are not named keep
  * their values. Throws an ApiError for an invalid change.
  */
-export function resolveIncrementalChanges(
+export function resolveIncrementalSettings(
   config: CurrentSettings,
   changes: readonly SettingChange[],
 ): ResolvedSettingChange {
@@ -61,7 +61,7 @@ export function resolveIncrementalChanges(
 }
 
 /** Returns the change after which a topic or group has the `wanted` settings and no others. */
-export const resolveReplacement = (
+export const resolveSettingsReplacement = (
   config: CurrentSettings,
   wanted: ReadonlyMap<string, string>,
 ): ResolvedSettingChange => ({

@@ -9,7 +9,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { brokerRunId } from '@relevo/base/incarnation';
 import type { Action, ResourceType } from '@relevo/base/rights';
 import { NONEXISTENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
-import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type {
   BrokerImage,
   ClusterImage,
@@ -27,8 +27,8 @@ import { authorizationError } from './access.ts';
 import type { AccessControl } from './access.ts';
 import type { TopicAutoCreator, CreateInternalTopic } from './topic-auto-creator.ts';
 import type { Caller } from './caller.ts';
-import type { Operation } from './operations.ts';
-import { checkCount } from './request-limits.ts';
+import type { AclGuardedOperation } from './operations.ts';
+import { checkRequestEntryCount } from './request-limits.ts';
 
 export type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 export type Topic = LiveTopic;
@@ -60,7 +60,7 @@ export interface Broker {
   readonly start: string;
 }
 
-export interface Leader {
+export interface PartitionLeaderEndpoint {
   /** The leader's broker id. Without a leader it is -1, and the address is empty. */
   readonly brokerId: BrokerId;
   readonly leaderEpoch: number;
@@ -68,7 +68,7 @@ export interface Leader {
 }
 
 /** Identifies the cluster and the metadata version that a response comes from. */
-export interface MetadataStamp {
+export interface ClusterMetadataStamp {
   readonly clusterId: string;
   /** The version of the cluster metadata. It is based on the metadata log's index, and rises with every change. */
   readonly version: number;
@@ -76,13 +76,13 @@ export interface MetadataStamp {
   readonly controllerId: number;
 }
 
-export interface DescribedMetadata extends MetadataStamp {
+export interface DescribedMetadata extends ClusterMetadataStamp {
   readonly brokers: readonly Broker[];
   /** Each requested topic or its error, in the order of the request. */
   readonly topics: readonly (Topic | MissingTopic)[];
 }
 
-export interface DescribeOptions {
+export interface DescribeMetadataOptions {
   readonly create?: boolean;
   /** Without it, `create` leaves internal topics out. */
   readonly createInternal?: CreateInternalTopic;
@@ -118,14 +118,14 @@ export class TopicMetadataService {
 
   /** The cluster's level of `metadata.version`. */
   get metadataVersion(): number {
-    return levelOf(this.#deps.image().features, METADATA_VERSION);
+    return finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION);
   }
 
   get hasOtherBrokers(): boolean {
     return this.#deps.image().brokers.size > 1;
   }
 
-  get stamp(): MetadataStamp {
+  get stamp(): ClusterMetadataStamp {
     const { clusterId, image, freshness, controllerId } = this.#deps;
     // Report no controller if this broker's metadata may be stale: the controller may have changed.
     const active = freshness.isCurrent ? controllerId() : undefined;
@@ -147,7 +147,7 @@ export class TopicMetadataService {
   }
 
   /** Authorizes an operation on a topic given by name or id. Returns the error, or undefined if it is allowed. */
-  refusal(caller: Caller, operation: Operation, ref: TopicRef): ReadRefusal | undefined {
+  refusal(caller: Caller, operation: AclGuardedOperation, ref: TopicRef): ReadRefusal | undefined {
     const { access } = this.#deps;
     if (access.isOpen(caller)) return undefined;
     const name = ref.topicId === '' ? (ref.topic ?? '') : this.nameOf(ref.topicId);
@@ -190,7 +190,10 @@ export class TopicMetadataService {
    * Returns the leader of a partition as far as this broker knows, or undefined if the partition is
    * unknown or hidden from the caller.
    */
-  leader(caller: Caller, { topicId, partition }: PartitionAddress): Leader | undefined {
+  leader(
+    caller: Caller,
+    { topicId, partition }: PartitionAddress,
+  ): PartitionLeaderEndpoint | undefined {
     const known = partitionImage(this.#deps.image(), topicId, partition);
     if (known === undefined || !this.isVisible(caller, this.nameOf(topicId) ?? ''))
       return undefined;
@@ -207,12 +210,12 @@ export class TopicMetadataService {
   async describe(
     caller: Caller,
     wanted?: readonly RequestedTopic[],
-    { create = false, createInternal }: DescribeOptions = {},
+    { create = false, createInternal }: DescribeMetadataOptions = {},
   ): Promise<DescribedMetadata> {
     const { freshness } = this.#deps;
     const autoTopics = this.#deps.autoTopics?.();
     freshness.assertInformed();
-    checkCount('topics', wanted?.length ?? 0);
+    checkRequestEntryCount('topics', wanted?.length ?? 0);
     await freshness.untilFirstElections();
     const missing = (wanted ?? []).filter(
       (one) => this.#errorOf(caller, one, this.#find(one), false) === 'LEADER_NOT_AVAILABLE',

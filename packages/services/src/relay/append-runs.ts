@@ -17,12 +17,12 @@ import type {
   AppendRunResponse,
   RunAnswer,
 } from '@relevo/node/peers/keyed-send-calls';
-import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
+import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import { INTERNAL_CALLER } from '../core/access.ts';
 import type { AppendOutcome, ProduceRequestHandler } from '../core/produce-request-handler.ts';
 import { APPEND_ATTEMPT_TIMEOUT_MS } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
-import type { ClientSequence } from './sequenced-sends.ts';
+import type { ClientProducerSequence } from './sequenced-sends.ts';
 import { buildBatches } from './partition-writes.ts';
 import type { BatchPortion } from './portions.ts';
 
@@ -30,7 +30,7 @@ export const NOT_WRITTEN_OUTCOME: RunAnswer = { appended: undefined, isInDoubt: 
 const IN_DOUBT: RunAnswer = { appended: undefined, isInDoubt: true };
 
 export interface NumberedBatch extends BatchPortion {
-  readonly numbers: ClientSequence;
+  readonly numbers: ClientProducerSequence;
 }
 
 /** The batches that must reach the log in the order in which they join a run. All must join in one turn. */
@@ -101,7 +101,7 @@ export function serveAppendRun(
         leaderEpoch: -1,
         acks: -1,
         timeoutMs,
-        producerRules: RELAY_PRODUCER,
+        producerRules: RELAY_PRODUCER_RULES,
         batch,
         // An earlier batch of the chain may still wait for its append, and be refused then.
         isWithdrawn: chain === 0 ? undefined : () => brokenChains.has(chain),

@@ -4,7 +4,7 @@
  */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { ReadError } from './records.ts';
+import { PartitionReadError } from './records.ts';
 
 /** Target size of a message in bytes; a single larger record is sent alone. */
 const MESSAGE_BYTES_AIM = 1024 * 1024;
@@ -19,14 +19,17 @@ export const OVERSIZED_HEADER_COUNT: number = Math.ceil(RPC_MESSAGE_BYTES_MAX / 
  * Groups the records into messages, in order. Stops at the first record that is too large for any
  * message, and returns the error for it as `tooLarge`.
  */
-export function splitIntoMessages(
+export function groupRecordsIntoMessages(
   records: readonly ConsumedRecord[],
   partitionName: string,
-): { readonly messages: readonly ConsumedRecord[][]; readonly tooLarge: ReadError | undefined } {
+): {
+  readonly messages: readonly ConsumedRecord[][];
+  readonly tooLarge: PartitionReadError | undefined;
+} {
   const messages: ConsumedRecord[][] = [];
   let room = 0;
   for (const record of records) {
-    const bytes = maxEncodedSize(record);
+    const bytes = maxEncodedRecordBytes(record);
     if (bytes > RPC_MESSAGE_BYTES_MAX) {
       return { messages, tooLarge: tooLargeError(record, partitionName, bytes) };
     }
@@ -43,7 +46,7 @@ export function splitIntoMessages(
 }
 
 /** An upper limit of the encoded size, in bytes. */
-export function maxEncodedSize({ key, value, headers }: ConsumedRecord): number {
+export function maxEncodedRecordBytes({ key, value, headers }: ConsumedRecord): number {
   let bytes = FIELD_BYTES_MAX + (key?.length ?? 0) + (value?.length ?? 0);
   for (const header of headers) {
     // A UTF-16 code unit takes at most three bytes in UTF-8.
@@ -52,8 +55,12 @@ export function maxEncodedSize({ key, value, headers }: ConsumedRecord): number 
   return bytes;
 }
 
-const tooLargeError = (record: ConsumedRecord, partitionName: string, bytes: number): ReadError =>
-  new ReadError(
+const tooLargeError = (
+  record: ConsumedRecord,
+  partitionName: string,
+  bytes: number,
+): PartitionReadError =>
+  new PartitionReadError(
     'tooLarge',
     'MESSAGE_TOO_LARGE',
     `${partitionName} offset ${record.offset}: the record has about ${bytes} bytes uncompressed, but a ` +

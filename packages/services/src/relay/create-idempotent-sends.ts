@@ -1,10 +1,10 @@
 /** Builds the service for sends with an idempotency key, and the coordinators that store the keys. */
 import { brokerId } from '@relevo/base/ids';
 import { HTTP_LEVEL } from '@relevo/controller/cluster/features';
-import { KeyShard } from '@relevo/coordination/idempotency/key-shard';
-import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
-import { NameShard } from '@relevo/coordination/idempotency/name-shard';
-import type { StoredNames } from '@relevo/coordination/idempotency/name-shard';
+import { IdempotencyKeyShard } from '@relevo/coordination/idempotency/key-shard';
+import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import { JobNameShard } from '@relevo/coordination/idempotency/name-shard';
+import type { StoredJobNames } from '@relevo/coordination/idempotency/name-shard';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
@@ -18,7 +18,7 @@ import { SendPlanSwapper } from './send-plan-swapper.ts';
 const NAME_CHECKS = 4;
 
 /** The coordinators of idempotency keys also store the names of jobs. Each watcher gets those on this broker now and then. */
-export type JobNameWatchers = Set<(names: StoredNames) => void>;
+export type JobNameWatchers = Set<(names: StoredJobNames) => void>;
 
 export function createIdempotentSends(
   config: NodeConfig,
@@ -45,7 +45,7 @@ function keyCoordinators(
   config: NodeConfig,
   deps: CoordinatorsDeps,
   watchers: JobNameWatchers,
-): Coordinators<KeyCalls, StoredNames> {
+): Coordinators<IdempotencyKeyCalls, StoredJobNames> {
   const replicationSetting = 'transaction.state.log.replication.factor';
   // Idempotency keys must not outlive producer ids. The retry of an unfinished request is
   // deduplicated only while the partitions still remember its producer id.
@@ -58,7 +58,7 @@ function keyCoordinators(
     bytesMax: config['share.job.names.max.bytes'],
     noticeEveryMs: config['share.job.names.retention.ms'] / NAME_CHECKS,
   };
-  return new Coordinators<KeyCalls, StoredNames>(deps, {
+  return new Coordinators<IdempotencyKeyCalls, StoredJobNames>(deps, {
     call: IDEMPOTENCY_SHARD_CALL,
     brokerId: brokerId(config['node.id']),
     level: HTTP_LEVEL,
@@ -69,7 +69,7 @@ function keyCoordinators(
     // key, which is harmless: the key just expires again.
     topicConfig: { 'delete.retention.ms': '600000' },
     names: { feature: 'idempotency keys', key: 'idempotency key', replicationSetting },
-    newShard: () => new NameShard(ofNames, new KeyShard(ofKeys)),
+    newShard: () => new JobNameShard(ofNames, new IdempotencyKeyShard(ofKeys)),
     notify: (names) => watchers.forEach((watcher) => watcher(names)),
   });
 }

@@ -5,18 +5,22 @@
 import { ApiError } from '@relevo/base/errors';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { RELAY_APPEND, RELAY_FETCH, RELAY_OFFSETS } from '@relevo/node/peers/calls/records';
+import {
+  LEADER_RELAY_APPEND_CALL,
+  LEADER_RELAY_FETCH_CALL,
+  LEADER_RELAY_OFFSETS_CALL,
+} from '@relevo/node/peers/calls/records';
 import type {
   AppendAnswer,
   LeaderFetchResult,
   LeaderAppend,
   LeaderFetch,
-  LeaderLookUps,
+  LeaderOffsetLookUps,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
 import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
-import { defineAppendRun } from '@relevo/node/peers/keyed-send-calls';
-import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
+import { defineKeyedSendAppendRun } from '@relevo/node/peers/keyed-send-calls';
+import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import { INTERNAL_CALLER } from '../core/access.ts';
 import type { PartitionFetchOutcome } from '../core/fetch-request-handler.ts';
 import { hasMoreRecords } from '../core/fetch-request-handler.ts';
@@ -24,7 +28,7 @@ import type { RecordServices } from '../core/record-services.ts';
 import { serveAppendRun } from './append-runs.ts';
 import { Relay } from './relay.ts';
 import type { RelayDeps } from './relay.ts';
-import { SHORT_WAIT_MS } from './leader-fetcher.ts';
+import { OVERLAPPING_FETCH_WAIT_MS } from './leader-fetcher.ts';
 import { WriterFencing } from './writer-fencing.ts';
 
 export interface CreateRelayDeps
@@ -35,14 +39,14 @@ export interface CreateRelayDeps
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export function createRelay(deps: CreateRelayDeps): {
+export function createLeaderRelay(deps: CreateRelayDeps): {
   readonly relay: Relay;
   readonly leaders: PartitionLeaderCalls;
 } {
   const leaders = defineLeaders(deps);
   const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
   const untilCurrent = (): Promise<void> => deps.freshness.untilCurrent();
-  const appendRun = defineAppendRun(
+  const appendRun = defineKeyedSendAppendRun(
     deps.brokerCalls,
     (request) => serveAppendRun(deps.produces, request),
     (stream) => deps.produces.attachBroker(stream),
@@ -63,10 +67,10 @@ function defineLeaders(deps: CreateRelayDeps): PartitionLeaderCalls {
   const fetch = (request: LeaderFetch): Promise<readonly LeaderFetchResult[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
-      // The calling broker uses `SHORT_WAIT_MS` for fetches that combine many idle consumers. Such
+      // The calling broker uses `OVERLAPPING_FETCH_WAIT_MS` for fetches that combine many idle consumers. Such
       // a fetch must not wait for one partition's download from the object store, as that delays
       // all.
-      const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
+      const isPoll = request.maxWaitMs === OVERLAPPING_FETCH_WAIT_MS;
       fetches.fetch(
         INTERNAL_CALLER,
         { ...request, partitions, minBytes: 1, isPoll },
@@ -92,7 +96,7 @@ function defineLeaders(deps: CreateRelayDeps): PartitionLeaderCalls {
   const lookUp = async ({
     lookUps,
     upTo,
-  }: LeaderLookUps): ReturnType<PartitionLeaderCalls['offsets']> => {
+  }: LeaderOffsetLookUps): ReturnType<PartitionLeaderCalls['offsets']> => {
     const answers = await offsets.list(
       INTERNAL_CALLER,
       lookUps.map((at) => ({ ...at, leaderEpoch: -1, upTo })),
@@ -109,13 +113,13 @@ function defineLeaders(deps: CreateRelayDeps): PartitionLeaderCalls {
     });
   };
   return {
-    append: brokerCalls.define(RELAY_APPEND, append, {
+    append: brokerCalls.define(LEADER_RELAY_APPEND_CALL, append, {
       lane: 'produce',
       attach: (stream) => produces.attachBroker(stream),
       older: old.append,
     }),
-    fetch: brokerCalls.define(RELAY_FETCH, fetch, { lane: 'fetch', older: old.fetch }),
-    offsets: brokerCalls.define(RELAY_OFFSETS, lookUp, { older: old.offsets }),
+    fetch: brokerCalls.define(LEADER_RELAY_FETCH_CALL, fetch, { lane: 'fetch', older: old.fetch }),
+    offsets: brokerCalls.define(LEADER_RELAY_OFFSETS_CALL, lookUp, { older: old.offsets }),
   };
 }
 
@@ -143,7 +147,7 @@ function appender({
       if (guard === undefined)
         produces.produce(
           INTERNAL_CALLER,
-          { ...request, leaderEpoch, check, producerRules: RELAY_PRODUCER },
+          { ...request, leaderEpoch, check, producerRules: RELAY_PRODUCER_RULES },
           done,
         );
       else done({ ...refused, guard, message: 'the writers must be confirmed again' });

@@ -5,7 +5,7 @@ import { nextTurn } from '@relevo/base/sleep';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { FetchedBatches } from '@relevo/node/peers/leaders';
 import { BatchError } from '@relevo/record/batch-error';
-import { BatchFilter } from '@relevo/record/batch-filter';
+import { ReadBatchFilter } from '@relevo/record/batch-filter';
 import { ATTRIBUTES_AT, COMPRESSION_MASK, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX, DecompressionReservation } from '@relevo/record/compression';
@@ -13,7 +13,7 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecordCursor } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
-import { OVERSIZED_HEADER_COUNT, maxEncodedSize } from './consumed-messages.ts';
+import { OVERSIZED_HEADER_COUNT, maxEncodedRecordBytes } from './consumed-messages.ts';
 
 export interface DecodedBatch {
   /**
@@ -38,7 +38,7 @@ export interface DecodedBatches {
 }
 
 /** Records decoded per event-loop turn: a small batch may decompress to a million records. */
-export const RECORDS_PER_TURN = 2_000;
+export const DECODED_RECORDS_PER_TURN = 2_000;
 const SKIPPED_PER_TURN = 30_000;
 /** Decoding of a fetch response stops once the decoded batches reach this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
@@ -108,7 +108,7 @@ export class BatchDecoder {
     const { partition, aborted, batches: bytes } = fetched;
     const batches: DecodedBatch[] = [];
     const progress = { partition, from, room, memoryBytes: 0 };
-    const filter = new BatchFilter(aborted);
+    const filter = new ReadBatchFilter(aborted);
     let damage: BatchError | undefined;
     let after: number | undefined;
     try {
@@ -159,11 +159,12 @@ export class BatchDecoder {
       if (compression !== 'none' && !isHuge) progress.memoryBytes += cursor.bytes.length;
       for (let count = 1; cursor.next(); count++) {
         const isSkipped = cursor.offset < progress.from;
-        if (count % (isSkipped ? SKIPPED_PER_TURN : RECORDS_PER_TURN) === 0) await nextTurn(timers);
+        if (count % (isSkipped ? SKIPPED_PER_TURN : DECODED_RECORDS_PER_TURN) === 0)
+          await nextTurn(timers);
         if (isSkipped) continue;
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
         const record = recordAtCursor(cursor, origin);
-        const size = maxEncodedSize(record);
+        const size = maxEncodedRecordBytes(record);
         const objectBytes = OBJECT_BYTES * (1 + record.headers.length);
         progress.room -= Math.max(size, objectBytes);
         progress.memoryBytes += objectBytes + (isHuge ? size : 0);

@@ -20,21 +20,25 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
-import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  SCHEMAS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
-import { checkAllowed, topicStateError } from '@relevo/controller/topics/topic-state';
-import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topics/topic-state';
+import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { Timeline } from '@relevo/domain/timeline';
-import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
+import { BATCHES_KEPT_PER_PRODUCER } from '@relevo/log/producers/producer-state';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import { receiptTokensOf } from '@relevo/record/receipt-token';
 import type { RunAnswer, RunAppended } from '@relevo/node/peers/keyed-send-calls';
 import type { AccessControl } from '../core/access.ts';
-import { userOf } from '../core/caller.ts';
+import { userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import { withRetries } from '../core/failover-retries.ts';
+import { withFailoverRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import type { ProducerIdAndEpoch, ProducerIdAllocator } from '../core/producer-id-allocator.ts';
 import { NOT_WRITTEN_OUTCOME } from './append-runs.ts';
@@ -43,8 +47,8 @@ import { buildBatch } from './partition-writes.ts';
 import type { PartitionWriteResult } from './partition-writes.ts';
 import { SEND_TIMEOUT_DEFAULT_MS } from './relay-producer.ts';
 import type { SendPlanSwapper } from './send-plan-swapper.ts';
-import { splitIntoBatches, receiptsOf } from './portions.ts';
-import type { BatchLayout } from './portions.ts';
+import { splitIntoBatches, sendReceiptsOfPortion } from './portions.ts';
+import type { SendBatchingParameters } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest, TraceContext } from './records.ts';
 import type { Relay } from './relay.ts';
 import { fitsInBatch, portionsWithTraceHeaders } from './traced-records.ts';
@@ -79,7 +83,7 @@ export interface IdempotentSend extends Pick<
    * Encodes the records by their schemas; the result is written in place of `records`. On a retry,
    * `schemaIds` names the schemas that the first attempt used.
    */
-  readonly encode?: ((schemaIds?: SchemaIds) => Promise<EncodedSend>) | undefined;
+  readonly encode?: ((schemaIds?: SchemaIds) => Promise<SchemaEncodedSend>) | undefined;
   /** Fields to add to the records. A retry uses those of the first attempt, even if it sends others. */
   readonly details?: RecordDetails | undefined;
   /** A number that tells this send and its retries from other sends with the same idempotency key. */
@@ -91,7 +95,7 @@ interface RecordDetails extends Pick<PlainRecord, 'partition' | 'timestampMs'> {
 }
 
 /** A request whose plan is stored under its idempotency key. */
-export interface ClaimedSend {
+export interface ClaimedIdempotentSend {
   /**
    * Starts the write ahead of `carryOut`, behind the earlier ones of `chain`. Call `carryOut` for a
    * chain's claims one after the other, each once the one before is written.
@@ -104,13 +108,13 @@ export interface ClaimedSend {
   carryOut(onWritten?: () => void): Promise<{ receipts: Receipt[]; isRepeat: boolean }>;
 }
 
-/** Holds the plan of one send, as text. The methods work like those of `KeyCalls`. */
+/** Holds the plan of one send, as text. The methods work like those of `IdempotencyKeyCalls`. */
 export interface SendPlanStore {
   get(): Promise<string>;
-  swap(change: Omit<KeyCalls['swap'][0], 'key'>): Promise<string>;
+  swap(change: Omit<IdempotencyKeyCalls['swap'][0], 'key'>): Promise<string>;
 }
 
-export interface EncodedSend extends Pick<SendRequest, 'records'> {
+export interface SchemaEncodedSend extends Pick<SendRequest, 'records'> {
   readonly schemaIds?: SchemaIds | undefined;
 }
 
@@ -121,7 +125,7 @@ export class IdempotencyKeyReusedError extends ApiError {}
  * The parameters from which any broker can rebuild the same batches for a send with an idempotency
  * key. They are stored as JSON in `__relevo_idempotency`.
  */
-export interface SendPlan extends BatchLayout, ProducerIdAndEpoch {
+export interface IdempotentSendPlan extends SendBatchingParameters, ProducerIdAndEpoch {
   readonly digest: string;
   /** The schemas used by the first attempt. A retry must use the same ones, so that it builds identical batches. */
   readonly schemaIds?: SchemaIds | undefined;
@@ -147,7 +151,7 @@ export interface SendPlan extends BatchLayout, ProducerIdAndEpoch {
 
 /** A plan, and the text as which it is stored. */
 interface StoredPlan {
-  readonly plan: SendPlan;
+  readonly plan: IdempotentSendPlan;
   readonly text: string;
 }
 
@@ -159,7 +163,7 @@ interface Attempt {
   readonly timeline: string;
   readonly batches: readonly NumberedBatch[];
   /** The plan, if its producer id is this attempt's to reuse. */
-  readonly own: SendPlan | undefined;
+  readonly own: IdempotentSendPlan | undefined;
   stored: StoredPlan;
   /** The answer of the run that the only batch has joined, and when the write times out. */
   run: { readonly answer: Promise<RunAnswer>; readonly endMs: number } | undefined;
@@ -170,7 +174,7 @@ export interface IdempotentSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | '
   readonly image: () => ClusterImage;
   readonly relay: Relay;
   readonly producerIds: Pick<ProducerIdAllocator, 'take'>;
-  readonly keys: Pick<Coordinators<KeyCalls>, 'call'>;
+  readonly keys: Pick<Coordinators<IdempotencyKeyCalls>, 'call'>;
   readonly swaps: SendPlanSwapper;
 }
 
@@ -195,12 +199,12 @@ export class IdempotentSends {
   }
 
   /** The first half of `send`: stores the request's plan, or finds that of an earlier attempt. */
-  async claim(caller: Caller, request: IdempotentSend): Promise<ClaimedSend> {
+  async claim(caller: Caller, request: IdempotentSend): Promise<ClaimedIdempotentSend> {
     const { access, image, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic, request.records);
     const timeline = this.#timelineNow(topic) ?? (await this.#timeline(topic));
-    const user = userOf(caller.principal);
+    const user = userNameOfPrincipal(caller.principal);
     // The user epoch changes when a user is deleted. Including it keeps a new user with the same
     // name from having writes dropped as duplicates of the old user's idempotency keys.
     const epoch = userEpoch(image(), user);
@@ -208,7 +212,7 @@ export class IdempotentSends {
     const store =
       request.store ?? this.storeOf(this.#digest(JSON.stringify([owner, topic.id, request.key])));
     const digest = this.#digest(request.source.map((part) => this.#digest(part)).join());
-    const { records, schemaIds }: EncodedSend = request.encode
+    const { records, schemaIds }: SchemaEncodedSend = request.encode
       ? await request.encode((await this.#storedPlan(store, digest))?.schemaIds)
       : request;
     const detailed = records.map((record) => withDetails(record, request));
@@ -222,7 +226,7 @@ export class IdempotentSends {
       throw refusal;
     const own =
       this.#idleFor(topic, request.details?.partition).pop() ??
-      (await withRetries(this.#deps, () => producerIds.take({ isLasting: true })));
+      (await withFailoverRetries(this.#deps, () => producerIds.take({ isLasting: true })));
     const layout = relay.producer.layoutOf(topic);
     const wanted = withTrace(topic, records, request.trace, {
       digest,
@@ -268,7 +272,7 @@ export class IdempotentSends {
   storeOf(key: string): SendPlanStore {
     const deps = this.#deps;
     return {
-      get: () => withRetries(deps, () => deps.keys.call(key, 'get', { key })),
+      get: () => withFailoverRetries(deps, () => deps.keys.call(key, 'get', { key })),
       swap: ({ expected, value }) => deps.swaps.swap({ key, expected, value }),
     };
   }
@@ -284,24 +288,25 @@ export class IdempotentSends {
   }
 
   #timeline(topic: LiveTopic): Promise<Timeline> {
-    return withRetries(this.#deps, async () => {
-      checkAllowed(this.#deps.image(), topic.id, 'write', 'write to it');
+    return withFailoverRetries(this.#deps, async () => {
+      checkTopicStateAllows(this.#deps.image(), topic.id, 'write', 'write to it');
       return defined(this.#timelineNow(topic), 'the timeline of a writable topic');
     });
   }
 
-  async #storedPlan(store: SendPlanStore, digest: string): Promise<SendPlan | undefined> {
+  async #storedPlan(store: SendPlanStore, digest: string): Promise<IdempotentSendPlan | undefined> {
     // This lookup finds the schemas that an earlier attempt has used. Skip it if the cluster's
     // `metadata.version` predates schemas, because the coordinator may not support the lookup then.
-    if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
+    if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL)
+      return undefined;
     const stored = await store.get();
     if (stored === '') return undefined;
-    const plan = JSON.parse(stored) as SendPlan;
+    const plan = JSON.parse(stored) as IdempotentSendPlan;
     checkDigest(plan, digest);
     return plan;
   }
 
-  #claimOf(attempt: Attempt): ClaimedSend {
+  #claimOf(attempt: Attempt): ClaimedIdempotentSend {
     return {
       begin: (chain) => this.#joinRun(attempt, chain),
       carryOut: (onWritten) => this.#executePlan(attempt, onWritten),
@@ -321,7 +326,7 @@ export class IdempotentSends {
   async #executePlan(
     attempt: Attempt,
     onWritten?: () => void,
-  ): ReturnType<ClaimedSend['carryOut']> {
+  ): ReturnType<ClaimedIdempotentSend['carryOut']> {
     const { request, store, topic, own, stored } = attempt;
     if (stored.plan.written === undefined) {
       if (attempt.run === undefined) this.#joinRun(attempt);
@@ -389,7 +394,7 @@ export class IdempotentSends {
             crc32c,
           )
         : undefined;
-      const made = receiptsOf(batch, {
+      const made = sendReceiptsOfPortion(batch, {
         baseOffset,
         leaderEpoch,
         logAppendTimeMs,
@@ -401,7 +406,7 @@ export class IdempotentSends {
     return receipts;
   }
 
-  #recycle(topic: LiveTopic, { id, epoch, details }: SendPlan): void {
+  #recycle(topic: LiveTopic, { id, epoch, details }: IdempotentSendPlan): void {
     if (epoch < PRODUCER_EPOCH_MAX)
       this.#idleFor(topic, details?.partition).push({ id, epoch: epoch + 1 });
   }
@@ -428,7 +433,7 @@ export class IdempotentSends {
 /** Reads the answer of a store. It usually is the text of the plan that was offered. */
 const storedOf = (text: string, offer: StoredPlan): StoredPlan =>
   // The cast is safe, because only `IdempotentSends` writes the stored values.
-  text === offer.text ? offer : { plan: JSON.parse(text) as SendPlan, text };
+  text === offer.text ? offer : { plan: JSON.parse(text) as IdempotentSendPlan, text };
 
 /** Returns the attempt's plan with the offsets of its batches. */
 function finished(
@@ -445,7 +450,7 @@ function finished(
   return { plan, text: JSON.stringify(plan) };
 }
 
-function checkDigest(plan: SendPlan, digest: string): void {
+function checkDigest(plan: IdempotentSendPlan, digest: string): void {
   if (plan.digest === digest) return;
   throw new IdempotencyKeyReusedError(
     'INVALID_REQUEST',
@@ -461,7 +466,7 @@ function isCutOff(
   topic: LiveTopic,
   timeline: Timeline,
   records: readonly PlainRecord[],
-  plan: SendPlan,
+  plan: IdempotentSendPlan,
 ): boolean {
   if (plan.timeline === undefined || plan.timeline === timeline.id) return false;
   const ends = timeline.ancestors.find(({ id }) => id === plan.timeline)?.ends ?? [];
@@ -474,7 +479,10 @@ function isCutOff(
   throw new IdempotencyKeyReusedError('INVALID_REQUEST', message);
 }
 
-function withDetails(record: PlainRecord, { details }: Pick<SendPlan, 'details'>): PlainRecord {
+function withDetails(
+  record: PlainRecord,
+  { details }: Pick<IdempotentSendPlan, 'details'>,
+): PlainRecord {
   if (details === undefined) return record;
   const added = details.headers.map(([key, value]) => ({ key, value: utf8Encode(value) }));
   return {
@@ -490,8 +498,8 @@ function withTrace(
   topic: LiveTopic,
   records: readonly PlainRecord[],
   trace: TraceContext | undefined,
-  plan: SendPlan,
-): SendPlan {
+  plan: IdempotentSendPlan,
+): IdempotentSendPlan {
   if (trace === undefined) return plan;
   try {
     for (const share of RECORD_SHARES) {
@@ -513,7 +521,7 @@ function withTrace(
 function batchesOf(
   { name }: LiveTopic,
   records: readonly PlainRecord[],
-  plan: SendPlan,
+  plan: IdempotentSendPlan,
 ): NumberedBatch[] {
   const [id, epoch] = [producerId(plan.id), producerEpoch(plan.epoch)];
   const before = new Map<number, readonly [batches: number, records: number]>();
@@ -525,7 +533,7 @@ function batchesOf(
   return portions.map((portion) => {
     const { partition, bytes, batchBytesMax } = portion;
     const [count, baseSequence] = before.get(partition) ?? [0, 0];
-    if (count === REMEMBERED_BATCHES) {
+    if (count === BATCHES_KEPT_PER_PRODUCER) {
       const message = `with an idempotency key, the records for one partition must fit into ${count} batches of ${plan.batchBytes} bytes (max.message.bytes): send fewer at a time`;
       throw new ApiError('MESSAGE_TOO_LARGE', message);
     }

@@ -26,7 +26,7 @@ import type { ReadIsolation } from '@relevo/replicas/partition-io';
 /** Long-poll time of a fetch while no other fetch to its leader is in flight. */
 const LONG_WAIT_MS = 2000;
 /** Long-poll time of a fetch that is sent while another fetch to the same leader is in flight. */
-export const SHORT_WAIT_MS = 50;
+export const OVERLAPPING_FETCH_WAIT_MS = 50;
 /**
  * Limit for concurrent fetches to one leader, by isolation level. The two limits add up to 16, the
  * most that a leader accepts below `metadata.version` 7.
@@ -164,7 +164,7 @@ export class LeaderFetcher {
       .fetch(lane.leader, {
         partitions: [...wants.values()].map(({ at }) => at),
         upTo: lane.upTo,
-        maxWaitMs: isShort ? SHORT_WAIT_MS : LONG_WAIT_MS,
+        maxWaitMs: isShort ? OVERLAPPING_FETCH_WAIT_MS : LONG_WAIT_MS,
         maxBytes: FETCH_BYTES,
       })
       .then(

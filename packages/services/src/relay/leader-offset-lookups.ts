@@ -6,7 +6,11 @@ import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import type { PartitionLeaderCalls, OffsetAnswer, OffsetLookUp } from '@relevo/node/peers/leaders';
+import type {
+  PartitionLeaderCalls,
+  OffsetLookUpResult,
+  OffsetLookUp,
+} from '@relevo/node/peers/leaders';
 import type { ReadIsolation } from '@relevo/replicas/partition-io';
 
 /** Lookups made within this time are sent in one request, ms. */
@@ -18,7 +22,7 @@ const LOOK_UPS_MAX = 1_000;
 
 interface Question {
   readonly at: OffsetLookUp;
-  readonly waiters: ((answer: OffsetAnswer) => void)[];
+  readonly waiters: ((answer: OffsetLookUpResult) => void)[];
 }
 
 /**
@@ -51,7 +55,7 @@ export class LeaderOffsetLookups {
   }
 
   /** Asks a leader for an offset. If it does not answer, the result is LEADER_NOT_AVAILABLE. */
-  lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadIsolation): Promise<OffsetAnswer> {
+  lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadIsolation): Promise<OffsetLookUpResult> {
     // Lookups by timestamp or epoch have their own queue. They may wait for the object store, and
     // must not hold up lookups of the earliest or latest offset.
     const name = `${leader} ${upTo} ${typeof (at.endOfEpoch ?? at.spec)}`;

@@ -9,7 +9,7 @@
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { fillLimitFor } from '../core/producer-backpressure.ts';
+import { produceBufferFillLimit } from '../core/producer-backpressure.ts';
 import { takeWritesForBatch } from './partition-writes.ts';
 import type { PartitionWrite } from './partition-writes.ts';
 
@@ -17,9 +17,9 @@ import type { PartitionWrite } from './partition-writes.ts';
 export const PARTITION_WRITES_MAX = 10_000;
 export const PARTITION_BYTES_MAX: number = 16 * 1024 * 1024;
 /** Limit for the bytes of records that wait on this broker, for all partitions together. */
-export const PENDING_BYTES_MAX: number = 64 * 1024 * 1024;
+export const PENDING_WRITE_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Topics that hold little may go on up to this size, so that a stalled topic does not stop them. */
-const RESERVE_END_BYTES = 1.25 * PENDING_BYTES_MAX;
+const RESERVE_END_BYTES = 1.25 * PENDING_WRITE_BYTES_MAX;
 /** A topic holds little if it has at most this part of what is left of that reserve. */
 const RESERVE_PART_MAX = 1 / 4;
 /** The estimated memory overhead of a queued job, and of each of its records. */
@@ -134,18 +134,22 @@ export class PartitionWriteQueue {
 }
 
 /** Throws THROTTLED if these writes would exceed the broker-wide limit on bytes that wait for partition leaders. */
-export function assertBrokerHasRoom(
+export function assertWriteBufferHasRoom(
   held: PendingByteCounter,
   topic: string,
   more: readonly Weight[],
 ): void {
   const bytes = more.reduce((sum, each) => sum + costOf(each), held.bytes);
-  if (held.bytes === 0 || bytes <= fillLimitFor(bytes - held.bytes, PENDING_BYTES_MAX)) return;
+  if (
+    held.bytes === 0 ||
+    bytes <= produceBufferFillLimit(bytes - held.bytes, PENDING_WRITE_BYTES_MAX)
+  )
+    return;
   const topicBytes = held.bytesOf(topic) + bytes - held.bytes;
   if (topicBytes <= (RESERVE_END_BYTES - held.bytes) * RESERVE_PART_MAX) return;
   throw new ApiError(
     'THROTTLED',
     `this broker has ${held.bytes} bytes of records waiting for partition leaders, the limit is ` +
-      `${PENDING_BYTES_MAX}: nothing was written, try again later or use another broker`,
+      `${PENDING_WRITE_BYTES_MAX}: nothing was written, try again later or use another broker`,
   );
 }

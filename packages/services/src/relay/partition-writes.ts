@@ -80,7 +80,7 @@ export interface PartitionWrite {
  * A topic's limit for the size of a batch. A record that needs more is refused, with an error that
  * names `topic`.
  */
-export interface BatchLimit extends SizeLimit {
+export interface TopicBatchSizeLimit extends SizeLimit {
   readonly topic: string;
 }
 
@@ -89,7 +89,7 @@ export function measureRecord(
   record: PlainRecord,
   index: number,
   wallMs: number,
-  limit: BatchLimit,
+  limit: TopicBatchSizeLimit,
 ): MeasuredRecord {
   const timestampMs = record.timestampMs ?? wallMs;
   if (!(timestampMs >= TIMESTAMP_MIN_MS && timestampMs <= TIMESTAMP_MAX_MS)) {

@@ -9,7 +9,7 @@ import type { PlainRecord, Receipt } from './records.ts';
  * The parameters by which a broker divides a send request into batches. The same records and layout
  * always give the same batches.
  */
-export interface BatchLayout {
+export interface SendBatchingParameters {
   readonly partitions: number;
   /** The partition for records without a key. */
   readonly unkeyed: number;
@@ -29,7 +29,7 @@ export type BatchPortion = Pick<PartitionWrite, 'records' | 'bytes' | 'batchByte
 export function splitIntoBatches(
   topic: string,
   records: readonly PlainRecord[],
-  layout: BatchLayout,
+  layout: SendBatchingParameters,
   advice = 'see its max.message.bytes',
 ): BatchPortion[] {
   const limit = { topic, bytes: layout.batchBytes, advice };
@@ -52,7 +52,7 @@ export function splitIntoBatches(
 export function choosePartition(
   topic: string,
   { partition, key }: PlainRecord,
-  { partitions, unkeyed }: BatchLayout,
+  { partitions, unkeyed }: SendBatchingParameters,
 ): number {
   if (partition === undefined)
     return key === undefined ? unkeyed : partitionForKey(key, partitions);
@@ -61,7 +61,7 @@ export function choosePartition(
   throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
 }
 
-export const receiptsOf = (
+export const sendReceiptsOfPortion = (
   { partition, records }: BatchPortion,
   {
     baseOffset,

@@ -9,7 +9,11 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, ERRORS } from '@relevo/base/errors';
-import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOBS_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';
@@ -18,7 +22,7 @@ import { toBase64 } from '../security/passwords.ts';
 import type { OrderedBatchChain } from './append-runs.ts';
 import { IdempotencyKeyReusedError } from './idempotent-sends.ts';
 import type {
-  ClaimedSend,
+  ClaimedIdempotentSend,
   IdempotentSend,
   IdempotentSends,
   IdempotentSendsDeps,
@@ -66,7 +70,7 @@ export async function sendDeduplicated(
   access.check(caller, 'produce', 'topic', request.topic);
   checkRecordIds(records);
   const topic = await relay.producer.topic(request.topic, records);
-  if (levelOf(image().features, METADATA_VERSION) < JOBS_LEVEL) {
+  if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOBS_LEVEL) {
     const message = `record ids need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
@@ -81,7 +85,7 @@ export async function sendDeduplicated(
 
 function writeInOrder(
   records: readonly RecordWithId[],
-  claims: readonly PromiseSettledResult<ClaimedSend>[],
+  claims: readonly PromiseSettledResult<ClaimedIdempotentSend>[],
 ): Promise<Outcome[]> {
   /** For each record key, its chain, and a promise that resolves when its latest record is written or refused. */
   const orders = new Map<string, OrderedBatchChain & { turn: Promise<unknown> }>();
@@ -106,7 +110,7 @@ function writeInOrder(
 
 async function write(
   id: string,
-  claim: PromiseSettledResult<ClaimedSend>,
+  claim: PromiseSettledResult<ClaimedIdempotentSend>,
   onWritten?: () => void,
 ): Promise<Outcome> {
   if (claim.status === 'rejected') return finalError(id, claim.reason);

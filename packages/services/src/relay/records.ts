@@ -56,7 +56,7 @@ export interface Receipt {
 }
 
 /** Where a consumer continues in a partition. */
-export interface NextOffset {
+export interface ConsumerNextOffset {
   readonly offset: number;
   /** The leader epoch of the last record consumed before `offset`, or -1 if unknown. */
   readonly leaderEpoch: number;
@@ -67,9 +67,9 @@ export interface ConsumeRequest {
   /** The partitions to read. If absent or empty, all are read. */
   readonly partitions?: readonly number[];
   /** Where to start in each partition. Default: latest. */
-  readonly from?: 'earliest' | 'latest' | NextOffset | { readonly timestampMs: number };
+  readonly from?: 'earliest' | 'latest' | ConsumerNextOffset | { readonly timestampMs: number };
   /** Start positions by partition, which override `from`. */
-  readonly positions?: ReadonlyMap<number, NextOffset>;
+  readonly positions?: ReadonlyMap<number, ConsumerNextOffset>;
   /** How far to read. Default: `stable`, the last stable offset, as with read_committed. */
   readonly upTo?: ReadIsolation;
   /** The consumer stops after this many records. If absent or 0, there is no limit. */
@@ -88,7 +88,7 @@ export interface RecordSink {
    * Reports the offset at which to resume the partition. It can be further on than the last
    * delivered record, because transaction markers and aborted records are skipped.
    */
-  advanced?(next: NextOffset, partition: number): void;
+  advanced?(next: ConsumerNextOffset, partition: number): void;
   /** Called when the client has stopped reading and memory is short. The sink should drop its buffered records. */
   reclaim?(): void;
   /** Called when the consumer ends: with an error, or without one if all requested records were delivered. */
@@ -102,11 +102,11 @@ export interface RelayConsumerHandle {
 }
 
 /** An error that ends a consumer because a partition is unavailable, or a record is corrupt or too large. */
-export class ReadError extends ApiError {
+export class PartitionReadError extends ApiError {
   /** Why the read failed. After `unavailable`, retry. Otherwise the message explains how to skip the bad records. */
   readonly kind: 'unavailable' | 'damaged' | 'tooLarge';
 
-  constructor(kind: ReadError['kind'], code: ErrorCode, message: string) {
+  constructor(kind: PartitionReadError['kind'], code: ErrorCode, message: string) {
     super(code, message);
     this.kind = kind;
   }

@@ -12,23 +12,23 @@ import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
-import { isRewound } from '@relevo/controller/mirrors/rewinds';
-import { checkNameLength } from '@relevo/controller/topics/topic-names';
+import { isBatchRewoundByMirror } from '@relevo/controller/mirrors/rewinds';
+import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { FetchedBatches, OffsetLookUp } from '@relevo/node/peers/leaders';
 import type { AccessControl } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import type { FetchBudget } from '../core/fetch-budget.ts';
 import type { MemoryReservation } from '../core/memory-pool.ts';
-import { checkCount } from '../core/request-limits.ts';
-import { splitIntoMessages, maxEncodedSize } from './consumed-messages.ts';
+import { checkRequestEntryCount } from '../core/request-limits.ts';
+import { groupRecordsIntoMessages, maxEncodedRecordBytes } from './consumed-messages.ts';
 import type { BatchDecoder, DecodedBatch } from './decoded-batches.ts';
 import { estimateDecodedBytes } from './decoded-batches.ts';
 import type { LeaderFetcher } from './leader-fetcher.ts';
 import type { LeaderOffsetLookups } from './leader-offset-lookups.ts';
 import { ReadAheadBuffer } from './read-ahead.ts';
-import { LogTruncatedError, ReadError } from './records.ts';
-import type { ConsumeRequest, NextOffset, RecordSink } from './records.ts';
+import { LogTruncatedError, PartitionReadError } from './records.ts';
+import type { ConsumeRequest, ConsumerNextOffset, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
 /**
@@ -55,7 +55,7 @@ const REFETCHES_MAX = 5;
 const DEFAULTS = {
   partitions: [],
   from: 'latest',
-  positions: new Map<number, NextOffset>(),
+  positions: new Map<number, ConsumerNextOffset>(),
   upTo: 'stable',
   maxRecords: 0,
   stopAtEnd: false,
@@ -139,10 +139,10 @@ export class RelayConsumer {
       const message = `timestamp_ms is ${from.timestampMs}, but must be at least 0: use earliest or latest for the ends`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    checkCount('partitions', request.partitions.length);
+    checkRequestEntryCount('partitions', request.partitions.length);
     const topic = deps.image().topicsByName.get(request.topic);
     if (topic === undefined) {
-      checkNameLength(request.topic);
+      checkTopicNameLength(request.topic);
       const message = `topic "${request.topic}" does not exist: create it with relevo topic create`;
       throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
     }
@@ -421,7 +421,7 @@ export class RelayConsumer {
     const { maxRecords } = this.#request;
     const left = maxRecords === 0 ? records.length : Math.max(0, maxRecords - this.#sentCount);
     const some = left < records.length ? records.slice(0, left) : records;
-    const { messages, tooLarge } = splitIntoMessages(some, name);
+    const { messages, tooLarge } = groupRecordsIntoMessages(some, name);
     read.messages = [...messages];
     return { damage, tooLarge };
   }
@@ -477,7 +477,7 @@ export class RelayConsumer {
   }
 
   /** Sends the next chunk of records to the client. Returns the offset after it, or undefined if none remain. */
-  #sendNext(read: ReadAheadBuffer): NextOffset | undefined {
+  #sendNext(read: ReadAheadBuffer): ConsumerNextOffset | undefined {
     const message = read.messages.shift() ?? [];
     const last = message.at(-1);
     if (last === undefined) return undefined;
@@ -528,7 +528,7 @@ export class RelayConsumer {
     const message = `${name} at offset ${position.offset ?? 0}: the stored batch cannot be read: ${damage.message}${past}`;
     // A bad header or CRC may be corruption in transit. With a valid CRC, refetching cannot help.
     const onTheWay = afterDamage === undefined || damage.code === 'BAD_CRC';
-    return { onTheWay, error: new ReadError('damaged', damage.wireCode, message) };
+    return { onTheWay, error: new PartitionReadError('damaged', damage.wireCode, message) };
   }
 
   /**
@@ -539,7 +539,7 @@ export class RelayConsumer {
   #checkNotRewound({ partition }: Position, batches: readonly DecodedBatch[]): void {
     const topic = this.#deps.image().topicsById.get(this.#topic.id);
     if (topic === undefined || topic.history.rewinds.length === 0) return;
-    if (!batches.some((batch) => isRewound(topic, partition, batch))) return;
+    if (!batches.some((batch) => isBatchRewoundByMirror(topic, partition, batch))) return;
     const name = partitionName(topic.name, partition);
     throw new ApiError('UNKNOWN_LEADER_EPOCH', `the leader of ${name} has yet to rewind its log`);
   }
@@ -623,11 +623,11 @@ export class RelayConsumer {
 /** The errors that can cut the decoding of a fetch response short: a corrupt batch, or an oversized record. */
 interface Decoded {
   readonly damage: Damage | undefined;
-  readonly tooLarge: ReadError | undefined;
+  readonly tooLarge: PartitionReadError | undefined;
 }
 
 const nextBytes = ({ messages: [next = []] }: ReadAheadBuffer): number =>
-  next.reduce((sum, record) => sum + maxEncodedSize(record), 0);
+  next.reduce((sum, record) => sum + maxEncodedRecordBytes(record), 0);
 
 /** The error for a corrupt batch. `onTheWay` is true if it may have been corrupted in transit from the leader. */
 interface Damage {
@@ -638,8 +638,8 @@ interface Damage {
 /** An error after which the partition is fetched again, although its code is not retriable. */
 class RefetchError extends ApiError {}
 
-const unreadable = (name: string, why: ApiError): ReadError =>
-  new ReadError(
+const unreadable = (name: string, why: ApiError): PartitionReadError =>
+  new PartitionReadError(
     'unavailable',
     why.code,
     `${name} could not be read for ${FETCH_FAILURE_TIMEOUT_MS / 1000} s: ${why.message}. Continue after the last ` +

@@ -8,31 +8,35 @@ import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
-import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOB_NAMES_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { LiveTopic } from '@relevo/controller/image';
 import { batchLimit } from '@relevo/controller/cluster/size-limits';
 import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { checkNameLength } from '@relevo/controller/topics/topic-names';
+import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import type { AppendRun, RunAnswer } from '@relevo/node/peers/keyed-send-calls';
 import type { ProducerIdAndEpoch } from '../core/producer-id-allocator.ts';
 import { sendAppendRun } from './append-runs.ts';
 import type { OrderedBatchChain, NumberedBatch, AppendRunEntry } from './append-runs.ts';
-import { TurnBatcher } from './turn-batcher.ts';
+import { EventLoopTurnBatcher } from './turn-batcher.ts';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
-import { SequencedSends, clientSequenceOf } from './sequenced-sends.ts';
-import type { ClientSequence } from './sequenced-sends.ts';
+import { SequencedSends, clientProducerSequenceOf } from './sequenced-sends.ts';
+import type { ClientProducerSequence } from './sequenced-sends.ts';
 import type { SendCallOptions, PartitionWrite, PartitionWriteResult } from './partition-writes.ts';
 import {
   PendingByteCounter,
   PartitionWriteQueue,
-  assertBrokerHasRoom,
+  assertWriteBufferHasRoom,
 } from './partition-write-queue.ts';
-import { splitIntoBatches, receiptsOf } from './portions.ts';
-import type { BatchLayout, BatchPortion } from './portions.ts';
+import { splitIntoBatches, sendReceiptsOfPortion } from './portions.ts';
+import type { SendBatchingParameters, BatchPortion } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
 import { topicRuleViolation } from './topic-rules.ts';
 import type { Caller } from '../core/caller.ts';
@@ -72,7 +76,7 @@ interface Lane {
   readonly writer: LeaderWriter;
   busy: boolean;
   /** The run that this turn's keyed sends join. */
-  run?: TurnBatcher<AppendRunEntry>;
+  run?: EventLoopTurnBatcher<AppendRunEntry>;
 }
 
 export class RelayProducer {
@@ -102,7 +106,7 @@ export class RelayProducer {
       const message = `${records.length} records in one call: send from 1 to ${SEND_RECORDS_MAX}`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    const numbers = clientSequenceOf(request, acks);
+    const numbers = clientProducerSequenceOf(request, acks);
     const topic = await this.topic(request.topic, records);
     // A numbered call is one batch, and may be a retry, so its leader decides alone.
     const broken = numbers === undefined ? this.refusalByRules(topic.name, records) : undefined;
@@ -133,7 +137,7 @@ export class RelayProducer {
       const receipts: Receipt[] = [];
       await Promise.all(
         jobs.map(async ({ portion, response }) => {
-          const made = receiptsOf(portion, await response);
+          const made = sendReceiptsOfPortion(portion, await response);
           portion.records.forEach(({ index }, i) => (receipts[index] = made[i] as Receipt));
         }),
       );
@@ -148,7 +152,7 @@ export class RelayProducer {
     topic: LiveTopic,
     call: SendCallOptions,
     records: readonly PlainRecord[],
-    numbers: ClientSequence,
+    numbers: ClientProducerSequence,
   ): Promise<Receipt[]> {
     const { partition } = numbers;
     const placed = records.map((record) => ({ ...record, partition }));
@@ -160,7 +164,7 @@ export class RelayProducer {
       throw new ApiError('MESSAGE_TOO_LARGE', message);
     }
     const response = await this.writeNumbered(topic, call, portion, numbers);
-    const receipts = receiptsOf(portion, response);
+    const receipts = sendReceiptsOfPortion(portion, response);
     // If this call was a duplicate and the client set no timestamps, report the timestamp that the
     // records got when they were first written.
     const stored = records[0]?.timestampMs === undefined ? response.repeatedTimestampMs : undefined;
@@ -172,10 +176,10 @@ export class RelayProducer {
     topic: LiveTopic,
     call: SendCallOptions,
     portion: BatchPortion,
-    numbers: ClientSequence,
+    numbers: ClientProducerSequence,
   ): Promise<PartitionWriteResult> {
     const lane = this.#lane(topic, portion.partition);
-    assertBrokerHasRoom(this.#pendingBytes, topic.name, [portion]);
+    assertWriteBufferHasRoom(this.#pendingBytes, topic.name, [portion]);
     lane.queue.assertRoomFor([portion]);
     lane.queue.hold(portion);
     try {
@@ -197,12 +201,12 @@ export class RelayProducer {
     chain?: OrderedBatchChain,
   ): Promise<RunAnswer> | undefined {
     const { appendRun, image, timers } = this.#deps;
-    const isKnown = levelOf(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    const isKnown = finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
     if (appendRun === undefined || !isKnown || chain?.isBroken === true) return undefined;
     const { partition } = batch;
     const lane = this.#lane(topic, partition);
     try {
-      assertBrokerHasRoom(this.#pendingBytes, topic.name, [batch]);
+      assertWriteBufferHasRoom(this.#pendingBytes, topic.name, [batch]);
       // The queue's limit also keeps a run within the size of a message.
       lane.queue.assertRoomFor([batch]);
     } catch (error) {
@@ -210,7 +214,7 @@ export class RelayProducer {
       throw error;
     }
     lane.queue.hold(batch);
-    const run = (lane.run ??= new TurnBatcher(timers, async (entries) => {
+    const run = (lane.run ??= new EventLoopTurnBatcher(timers, async (entries) => {
       await sendAppendRun(this.#deps, appendRun, { topicId: lane.topicId, partition }, entries);
       lane.queue.release(entries.map((entry) => entry.batch));
       this.#forgetIfDeleted(lane);
@@ -233,7 +237,7 @@ export class RelayProducer {
    * Returns the parameters for splitting one produce request into batches. Its records without a
    * key all go to one partition, which is chosen round-robin per request.
    */
-  layoutOf(topic: LiveTopic): BatchLayout {
+  layoutOf(topic: LiveTopic): SendBatchingParameters {
     const partitions = topic.partitions.length;
     const batchBytes = this.limitOf(topic).bytes;
     return {
@@ -283,7 +287,7 @@ export class RelayProducer {
     const known = this.#deps.image().topicsByName.get(name);
     if (known && named.every(({ partition = 0 }) => partition < known.partitions.length))
       return known;
-    checkNameLength(name);
+    checkTopicNameLength(name);
     await this.#deps.untilCurrent();
     const topic = this.#deps.image().topicsByName.get(name);
     if (topic !== undefined) return topic;
@@ -294,7 +298,7 @@ export class RelayProducer {
   /** Adds a request's records to their partitions' write queues. If any queue is full, throws and adds none. */
   #enqueue(topic: LiveTopic, call: SendCallOptions, records: readonly PlainRecord[]): Enqueued[] {
     const portions = this.#portions(topic, records);
-    assertBrokerHasRoom(this.#pendingBytes, topic.name, portions);
+    assertWriteBufferHasRoom(this.#pendingBytes, topic.name, portions);
     for (const partition of new Set(portions.map((each) => each.partition))) {
       const own = portions.filter((each) => each.partition === partition);
       this.#lane(topic, partition).queue.assertRoomFor(own);

@@ -6,21 +6,25 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import {
+  JOB_NAMES_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { defineSwapPlans } from '@relevo/node/peers/keyed-send-calls';
+import { defineSwapKeyedSendPlans } from '@relevo/node/peers/keyed-send-calls';
 import type {
   PlanSwap,
-  SwapPlans,
+  SwapKeyedSendPlans,
   SwapPlansRequest,
   SwapPlansResponse,
 } from '@relevo/node/peers/keyed-send-calls';
-import { withRetries } from '../core/failover-retries.ts';
+import { withFailoverRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
-import { TurnBatcher } from './turn-batcher.ts';
+import { EventLoopTurnBatcher } from './turn-batcher.ts';
 
 /** With these limits a call fits into a message. A longer plan is stored alone. */
 const [SWAPS_PER_CALL_MAX, PLAN_LENGTH_MAX] = [1_000, 4_096];
@@ -35,33 +39,36 @@ interface Waiting {
 export interface SendPlanSwapperDeps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
-  readonly keys: Pick<Coordinators<KeyCalls>, 'topic' | 'partitionOf' | 'call' | 'callAllHere'>;
+  readonly keys: Pick<
+    Coordinators<IdempotencyKeyCalls>,
+    'topic' | 'partitionOf' | 'call' | 'callAllHere'
+  >;
 }
 
 export class SendPlanSwapper {
   readonly #deps: SendPlanSwapperDeps;
-  readonly #call: SwapPlans;
+  readonly #call: SwapKeyedSendPlans;
   /** The swaps of this turn, by the broker that coordinates their keys. */
-  readonly #batchers = new Map<BrokerId, TurnBatcher<Waiting>>();
+  readonly #batchers = new Map<BrokerId, EventLoopTurnBatcher<Waiting>>();
 
   constructor(deps: SendPlanSwapperDeps) {
     this.#deps = deps;
-    this.#call = defineSwapPlans(deps.brokerCalls, (request) => this.#serve(request));
+    this.#call = defineSwapKeyedSendPlans(deps.brokerCalls, (request) => this.#serve(request));
   }
 
-  /** Works like `swap` of `KeyCalls`, and retries through a failover. */
+  /** Works like `swap` of `IdempotencyKeyCalls`, and retries through a failover. */
   swap(swap: PlanSwap): Promise<string> {
     const { image, keys } = this.#deps;
     const broker = keys.topic?.partitions[keys.partitionOf(swap.key) ?? 0]?.leader ?? NO_BROKER;
-    const isKnown = levelOf(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    const isKnown = finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
     const length = Math.max(swap.value.length, swap.expected?.length ?? 0);
     if (broker === NO_BROKER || !isKnown || length > PLAN_LENGTH_MAX) return this.#swapAlone(swap);
     const gatherer = this.#batchers.get(broker) ?? this.#newBatcher(broker);
     return new Promise((resolve) => gatherer.add({ swap, resolve }));
   }
 
-  #newBatcher(broker: BrokerId): TurnBatcher<Waiting> {
-    const gatherer = new TurnBatcher<Waiting>(this.#deps.timers, async (all) => {
+  #newBatcher(broker: BrokerId): EventLoopTurnBatcher<Waiting> {
+    const gatherer = new EventLoopTurnBatcher<Waiting>(this.#deps.timers, async (all) => {
       for (let at = 0; at < all.length; at += SWAPS_PER_CALL_MAX)
         void this.#send(broker, all.slice(at, at + SWAPS_PER_CALL_MAX));
     });
@@ -82,7 +89,7 @@ export class SendPlanSwapper {
 
   #swapAlone(swap: PlanSwap): Promise<string> {
     const deps = this.#deps;
-    return withRetries(deps, () => deps.keys.call(swap.key, 'swap', swap));
+    return withFailoverRetries(deps, () => deps.keys.call(swap.key, 'swap', swap));
   }
 
   async #serve({ id, swaps }: SwapPlansRequest): Promise<SwapPlansResponse> {

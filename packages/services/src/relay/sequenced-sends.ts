@@ -25,7 +25,7 @@ import type { SendRequest } from './records.ts';
 const ISSUED_LAG_MS = 2_000;
 
 /** The producer id, epoch, sequence and partition that a client has set for a send. */
-export interface ClientSequence extends BatchProducerFields {
+export interface ClientProducerSequence extends BatchProducerFields {
   readonly partition: number;
 }
 
@@ -33,7 +33,10 @@ export interface ClientSequence extends BatchProducerFields {
  * Returns the producer id, epoch, sequence and partition of a send, or undefined if the client has
  * set none. Throws an ApiError if some are missing or invalid.
  */
-export function clientSequenceOf(request: SendRequest, acks: number): ClientSequence | undefined {
+export function clientProducerSequenceOf(
+  request: SendRequest,
+  acks: number,
+): ClientProducerSequence | undefined {
   // Clients that set every field send -1 for "none".
   const { producerId: id = -1, producerEpoch: epoch = -1, partition = -1, sequence = -1 } = request;
   const numbers = { producer_id: id, producer_epoch: epoch, partition, sequence };
@@ -104,7 +107,7 @@ export class SequencedSends {
   /** Writes one batch with the client's sequence number. An error's message says if the batch may have been written. */
   async write(
     topic: LiveTopic,
-    numbers: ClientSequence,
+    numbers: ClientProducerSequence,
     part: Pick<BatchContribution, 'call' | 'records'>,
   ): Promise<PartitionWriteResult> {
     const key = `${topic.id}/${numbers.partition}/${numbers.producerId}`;
@@ -132,7 +135,7 @@ export class SequencedSends {
     }
   }
 
-  #writer({ id: topicId, name: topic }: LiveTopic, numbers: ClientSequence): LeaderWriter {
+  #writer({ id: topicId, name: topic }: LiveTopic, numbers: ClientProducerSequence): LeaderWriter {
     const { clock, image } = this.#deps;
     const { partition, producerId: id } = numbers;
     const startMs = clock.monotonicMs();

@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { measureRecord } from './partition-writes.ts';
-import type { BatchLayout, BatchPortion } from './portions.ts';
+import type { SendBatchingParameters, BatchPortion } from './portions.ts';
 import type { PlainRecord, TraceContext } from './records.ts';
 
 const UNLIMITED = { topic: '', bytes: Infinity, advice: '' };
@@ -12,7 +12,7 @@ const UNLIMITED = { topic: '', bytes: Infinity, advice: '' };
 export function withTraceHeaders(
   records: readonly PlainRecord[],
   trace: TraceContext,
-  { wallMs, batchBytes }: Pick<BatchLayout, 'wallMs' | 'batchBytes'>,
+  { wallMs, batchBytes }: Pick<SendBatchingParameters, 'wallMs' | 'batchBytes'>,
 ): PlainRecord[] {
   const addTrace = tracer(trace.headers);
   let lacksRoom = false;

@@ -1,7 +1,7 @@
 /** Collects what arrives in one event-loop turn, so that it can share a call. */
 import type { Timers } from '@relevo/base/ports';
 
-export class TurnBatcher<Item> {
+export class EventLoopTurnBatcher<Item> {
   readonly #timers: Timers;
   readonly #flush: (items: readonly Item[]) => Promise<void>;
   #items: Item[] = [];

@@ -3,7 +3,7 @@ import type { NodeComponent } from '@relevo/node/component';
 import { schemaViolationsRoute } from '@relevo/node/peers/violation-calls';
 import { ParsedSchemaCache } from './parsed-schemas.ts';
 import { RecordSchemaValidator } from './schema-validator.ts';
-import { SchemaChanges } from './schema-changes.ts';
+import { SchemaRegistryWriter } from './schema-changes.ts';
 import type { SchemaChangesDeps } from './schema-changes.ts';
 import { SchemaService } from './schema-service.ts';
 import { SchemaViolationCounter } from './schema-violation-counter.ts';
@@ -11,11 +11,11 @@ import type { SchemaViolationCounterDeps } from './schema-violation-counter.ts';
 
 export interface SchemaServices {
   readonly schemas: SchemaService;
-  readonly schemaChanges: SchemaChanges;
+  readonly schemaChanges: SchemaRegistryWriter;
   readonly violations: SchemaViolationCounter;
 }
 
-export function createSchemas(
+export function createSchemaServices(
   given: Omit<SchemaChangesDeps, 'schemas' | 'parsed'> & SchemaViolationCounterDeps,
 ): SchemaServices & {
   readonly payloadChecks: RecordSchemaValidator;
@@ -27,7 +27,7 @@ export function createSchemas(
   return {
     schemas,
     violations,
-    schemaChanges: new SchemaChanges({ ...deps, schemas }),
+    schemaChanges: new SchemaRegistryWriter({ ...deps, schemas }),
     payloadChecks: new RecordSchemaValidator({ ...deps, violations }),
     component: {
       name: 'schemas',

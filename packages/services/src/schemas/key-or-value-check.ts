@@ -6,30 +6,30 @@ import { utf8Encode } from '@relevo/base/bytes';
 import type { InterruptibleWork } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
-  contextOfRecord,
-  contextOfTopic,
-  contextsWithUse,
+  schemaContextOfRecord,
+  schemaContextOfTopic,
+  contextsUsingSchema,
 } from '@relevo/controller/schemas/contexts';
 import {
   hasSubject,
   schemaOf,
   versionsUsingSchema,
-  versionsOf,
+  subjectVersionsOf,
 } from '@relevo/controller/schemas/lookups';
-import { CONTEXT_SETTING, unqualifiedSubject } from '@relevo/domain/schema-contexts';
-import type { RecordSource } from '@relevo/replicas/partition-io';
+import { SCHEMA_CONTEXT_SETTING, unqualifiedSubject } from '@relevo/domain/schema-contexts';
+import type { RecordCursorView } from '@relevo/replicas/partition-io';
 import {
   SCHEMA_ID_HEADERS,
-  repairMissingIndexes,
-  payloadOf,
+  repairMissingProtobufIndexes,
+  stripSchemaIdPrefix,
   schemaIdOf,
 } from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
-import { PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
-import { PayloadError, findingText } from '@relevo/schema/schema';
-import type { Payload, Schema } from '@relevo/schema/schema';
+import { SCHEMA_PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
+import { PayloadError, schemaFindingText } from '@relevo/schema/schema';
+import type { SchemaPayload, Schema } from '@relevo/schema/schema';
 import type { SubjectReadCheck } from '../core/schema-rights.ts';
-import { transitiveImports } from './parsed-schemas.ts';
+import { transitiveSchemaReferences } from './parsed-schemas.ts';
 import type { ParsedSchemaCache } from './parsed-schemas.ts';
 
 /**
@@ -44,7 +44,7 @@ const HEADERS = {
   value: utf8Encode(SCHEMA_ID_HEADERS.value),
 };
 
-export interface KeyOrValueRule {
+export interface KeyOrValueSchemaRule {
   readonly topic: string;
   readonly part: RecordPart;
   /** Whether invalid records are refused. If not, they are only counted. */
@@ -68,8 +68,8 @@ interface Named {
   readonly isShown: () => boolean;
 }
 
-export class KeyOrValueCheck {
-  readonly rule: KeyOrValueRule;
+export class KeyOrValueSchemaCheck {
+  readonly rule: KeyOrValueSchemaRule;
   readonly #state: ClusterImage;
   readonly #parsed: ParsedSchemaCache;
   readonly #mayRead: SubjectReadCheck;
@@ -77,10 +77,10 @@ export class KeyOrValueCheck {
   /** The registry namespace in which to look up records' schema ids. If undefined, it is chosen separately per id. */
   readonly #context: string | undefined;
   readonly #named = new Map<SchemaId, Named>();
-  #latest: ReturnType<typeof versionsOf> | undefined;
+  #latest: ReturnType<typeof subjectVersionsOf> | undefined;
 
   constructor(
-    rule: KeyOrValueRule,
+    rule: KeyOrValueSchemaRule,
     state: ClusterImage,
     parsed: ParsedSchemaCache,
     mayRead: SubjectReadCheck,
@@ -91,19 +91,21 @@ export class KeyOrValueCheck {
     this.#parsed = parsed;
     this.#subject = `${rule.topic}-${rule.part}`;
     const isOpen = rule.strategy === 'TopicNameStrategy' && !hasSubject(state, this.#subject);
-    this.#context = contextOfTopic(state, rule.topic) ?? (isOpen ? undefined : '');
+    this.#context = schemaContextOfTopic(state, rule.topic) ?? (isOpen ? undefined : '');
   }
 
   /**
    * Checks the record's key or value, and returns the mismatch if it is invalid. A tombstone or a
    * missing key always passes.
    */
-  *check(record: RecordSource): InterruptibleWork<SchemaMismatch | undefined> {
+  *check(record: RecordCursorView): InterruptibleWork<SchemaMismatch | undefined> {
     const { part } = this.rule;
     const data = record[part];
     if (data === null) return undefined;
-    if (data.length > PAYLOAD_BYTES_MAX)
-      return this.#mismatch(`has more than ${PAYLOAD_BYTES_MAX} bytes, which is too much to check`);
+    if (data.length > SCHEMA_PAYLOAD_BYTES_MAX)
+      return this.#mismatch(
+        `has more than ${SCHEMA_PAYLOAD_BYTES_MAX} bytes, which is too much to check`,
+      );
     const header = (record.hasHeaders ? record.lastHeader(HEADERS[part]) : null) ?? undefined;
     const id = schemaIdOf(data, header);
     if (id === undefined) {
@@ -114,7 +116,7 @@ export class KeyOrValueCheck {
     if (named === undefined)
       return this.#mismatch(
         versionsUsingSchema(this.#state, id).some(({ deleted }) => !deleted)
-          ? `names schema ${id}, which is not in the topic's context: see ${CONTEXT_SETTING}`
+          ? `names schema ${id}, which is not in the topic's context: see ${SCHEMA_CONTEXT_SETTING}`
           : `names schema ${id}, which is not registered here, or is deleted`,
         true,
       );
@@ -132,10 +134,10 @@ export class KeyOrValueCheck {
     data: Uint8Array,
     header: Uint8Array | undefined,
   ): SchemaMismatch | undefined {
-    let payload: Payload;
+    let payload: SchemaPayload;
     try {
-      const asFramed = payloadOf(schema.type, data, header);
-      payload = repairMissingIndexes(asFramed, schema);
+      const asFramed = stripSchemaIdPrefix(schema.type, data, header);
+      payload = repairMissingProtobufIndexes(asFramed, schema);
       if (payload !== asFramed && this.rule.requiresId)
         return this.#mismatch(
           'has no message indexes after its schema id, and the topic has schema.id.required',
@@ -155,12 +157,12 @@ export class KeyOrValueCheck {
         true,
       );
     const finding = schema.check(payload);
-    return finding && this.#mismatch(`does not fit schema ${id}: ${findingText(finding)}`);
+    return finding && this.#mismatch(`does not fit schema ${id}: ${schemaFindingText(finding)}`);
   }
 
   #searchContext(id: SchemaId): string {
-    if (contextsWithUse(this.#state, id, this.#subject).length === 0) return '';
-    return contextOfRecord(
+    if (contextsUsingSchema(this.#state, id, this.#subject).length === 0) return '';
+    return schemaContextOfRecord(
       this.#state,
       id,
       { topic: this.rule.topic, subject: this.#subject },
@@ -179,7 +181,9 @@ export class KeyOrValueCheck {
     const schema = this.#parsed.get(this.#state, stored);
     const isShown = (): boolean =>
       uses.some(({ subject }) => this.#mayRead(subject)) &&
-      transitiveImports(this.#state, stored).every(({ subject }) => this.#mayRead(subject));
+      transitiveSchemaReferences(this.#state, stored).every(({ subject }) =>
+        this.#mayRead(subject),
+      );
     const named = {
       schema,
       isShown,
@@ -198,7 +202,7 @@ export class KeyOrValueCheck {
   *#checkPlain(bytes: Uint8Array): InterruptibleWork<SchemaMismatch | undefined> {
     if (this.rule.requiresId)
       return this.#mismatch('has no schema id, and the topic has schema.id.required');
-    this.#latest ??= versionsOf(this.#state, (this.#context ?? '') + this.#subject)
+    this.#latest ??= subjectVersionsOf(this.#state, (this.#context ?? '') + this.#subject)
       .slice(-PLAIN_VERSIONS_MAX)
       .reverse();
     let why: string | undefined;
@@ -207,7 +211,7 @@ export class KeyOrValueCheck {
       if (named?.schema.type !== 'JSON') break;
       const finding = named.schema.check({ bytes, message: [] });
       if (finding === undefined) return undefined;
-      why ??= `does not fit version ${version} of "${this.#subject}": ${named.isShown() ? findingText(finding) : HIDDEN}`;
+      why ??= `does not fit version ${version} of "${this.#subject}": ${named.isShown() ? schemaFindingText(finding) : HIDDEN}`;
       yield;
     }
     why ??=
@@ -217,7 +221,7 @@ export class KeyOrValueCheck {
     return this.#mismatch(why, true);
   }
 
-  #subjectFor(schema: Schema, { message }: Payload): string | undefined {
+  #subjectFor(schema: Schema, { message }: SchemaPayload): string | undefined {
     const { strategy, topic } = this.rule;
     if (strategy === 'TopicNameStrategy') return this.#subject;
     const name = schema.recordName(message);

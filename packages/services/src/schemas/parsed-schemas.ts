@@ -1,13 +1,13 @@
 /** Parses the registry's schemas with the schemas that they reference, and keeps the results in an LRU cache. */
 import { defined } from '@relevo/base/assert';
 import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
-import { existingVersion, schemaOf } from '@relevo/controller/schemas/lookups';
+import { requireSubjectVersion, schemaOf } from '@relevo/controller/schemas/lookups';
 import { invalidSchema } from '@relevo/controller/schemas/registry-error';
-import { qualifyReferences } from '@relevo/domain/schema-contexts';
+import { qualifySchemaReferences } from '@relevo/domain/schema-contexts';
 import type * as Formats from '@relevo/schema/formats';
-import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
+import { IMPORTS_MAX, SCHEMA_WITH_IMPORTS_BYTES_MAX } from '@relevo/schema/limits';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
-import type { ParseOptions, Schema, SchemaSource } from '@relevo/schema/schema';
+import type { SchemaParseOptions, Schema, SchemaSource } from '@relevo/schema/schema';
 
 /** Limit for the total source text of cached schemas. Their parsed forms take about ten times as much memory. */
 const CACHED_SIZE_MAX = 16 * 2 ** 20;
@@ -32,15 +32,15 @@ export interface ReferencedSchema extends SchemaReference, StoredSchema {}
  * Returns all schemas that `root` references, directly or not, each after its own dependencies. If
  * two references have the same name, only the first is used, as in Confluent's registry.
  */
-export function transitiveImports(state: SchemasState, root: Text): ReferencedSchema[] {
+export function transitiveSchemaReferences(state: SchemasState, root: Text): ReferencedSchema[] {
   const imports: ReferencedSchema[] = [];
   const names = new Set<string>();
   const visit = ({ context, references }: Text): void => {
-    for (const reference of qualifyReferences(context, references)) {
+    for (const reference of qualifySchemaReferences(context, references)) {
       if (names.has(reference.name)) continue;
       if (names.add(reference.name).size > IMPORTS_MAX)
         throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
-      const schema = schemaOf(state, existingVersion(state, reference, true));
+      const schema = schemaOf(state, requireSubjectVersion(state, reference, true));
       if (schema.type !== root.type)
         throw invalidSchema(
           `it is ${root.type}, but its reference "${reference.name}" is ${schema.type}`,
@@ -62,19 +62,24 @@ interface Parsed {
  * Parses a schema with the schemas that it references. Throws INVALID_SCHEMA if any is missing or
  * they are too large. The option `mayBeUnchecked` tolerates a schema that the parser rejects.
  */
-export function parseWithImports(
+export function parseSchemaWithReferences(
   state: SchemasState,
   root: Text,
-  options?: ParseOptions & { readonly mayBeUnchecked?: boolean },
+  options?: SchemaParseOptions & { readonly mayBeUnchecked?: boolean },
 ): Parsed {
   const type = SCHEMA_TYPES.find((known) => known === root.type);
   if (type === undefined) throw invalidSchema(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
-  const imports = transitiveImports(state, root);
+  const imports = transitiveSchemaReferences(state, root);
   const size = imports.reduce((sum, { text }) => sum + text.length, root.text.length);
-  if (size > SOURCE_BYTES_MAX)
-    throw invalidSchema(`with its references it has more than ${SOURCE_BYTES_MAX} bytes`);
+  if (size > SCHEMA_WITH_IMPORTS_BYTES_MAX)
+    throw invalidSchema(
+      `with its references it has more than ${SCHEMA_WITH_IMPORTS_BYTES_MAX} bytes`,
+    );
   try {
-    const { parseSchema, parseImported } = defined(formats, 'the loaded formats');
+    const { parseSchema, parseImportedSchema: parseImported } = defined(
+      formats,
+      'the loaded formats',
+    );
     const source = { text: root.text, imports, unchecked: root.unchecked ?? '' };
     const schema = options?.mayBeUnchecked
       ? parseImported(type, source)
@@ -95,7 +100,7 @@ export class ParsedSchemaCache {
    * a separate step of `ThreadBudget`, which limits the schema work per event-loop turn.
    */
   get(state: SchemasState, stored: StoredSchema): Schema {
-    const parsed = this.#cache.get(stored.digest) ?? parseWithImports(state, stored);
+    const parsed = this.#cache.get(stored.digest) ?? parseSchemaWithReferences(state, stored);
     if (!this.#cache.delete(stored.digest)) this.#size += parsed.size;
     this.#cache.set(stored.digest, parsed);
     for (const [digest, { size }] of this.#cache) {

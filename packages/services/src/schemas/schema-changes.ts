@@ -3,23 +3,27 @@ import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleepOrYield } from '@relevo/base/sleep';
-import { ALL_SUBJECTS } from '@relevo/controller/parts/schemas';
+import { GLOBAL_SETTINGS_SUBJECT } from '@relevo/controller/parts/schemas';
 import type { SchemasState } from '@relevo/controller/parts/schemas';
 import {
-  LATEST_VERSION,
+  LATEST_SCHEMA_VERSION,
   SUBJECT_SETTINGS,
-  existingVersion,
-  existingVersions,
-  settingsOf,
+  requireSubjectVersion,
+  requireSubjectVersions,
+  subjectSettingsOf,
 } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettingName, SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
-import { basisOf, checkMode, planSchemaChange } from '@relevo/controller/schemas/schema-commands';
+import {
+  schemaChangeBasisOf,
+  checkSubjectMode,
+  planSchemaChange,
+} from '@relevo/controller/schemas/schema-commands';
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import { unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { Caller } from '../core/caller.ts';
-import { withRetries } from '../core/failover-retries.ts';
+import { withFailoverRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import type { SubmittedSchema, NewSchema } from './submitted-schema.ts';
 import { checkSubjectName, toVersionedSchema } from './schema-service.ts';
@@ -49,7 +53,7 @@ export type SubjectSettingsUpdate = {
   readonly force?: boolean;
 };
 
-export class SchemaChanges {
+export class SchemaRegistryWriter {
   readonly #deps: SchemaChangesDeps;
 
   constructor(deps: SchemaChangesDeps) {
@@ -64,7 +68,7 @@ export class SchemaChanges {
     const { access, schemas } = this.#deps;
     const { subject } = request;
     const examine = (): Promise<SubmittedSchema> =>
-      withRetries(this.#deps, () => schemas.candidate(caller, request));
+      withFailoverRetries(this.#deps, () => schemas.candidate(caller, request));
     const first = await examine();
     const known = first.registered();
     if (known !== undefined) return toVersionedSchema(first.state, known);
@@ -90,8 +94,9 @@ export class SchemaChanges {
     const deleting = this.#untilDecided(async () => {
       const state = await this.#current();
       const versions = deletedBy(state, request);
-      if (request.version === LATEST_VERSION) details.version = versions[0] ?? LATEST_VERSION;
-      const value = { versions, permanent, basis: basisOf(state, subject) };
+      if (request.version === LATEST_SCHEMA_VERSION)
+        details.version = versions[0] ?? LATEST_SCHEMA_VERSION;
+      const value = { versions, permanent, basis: schemaChangeBasisOf(state, subject) };
       return (
         (await this.#propose(caller, { subject, change: { case: 'deletion', value } })) && {
           versions,
@@ -108,7 +113,7 @@ export class SchemaChanges {
     const { access } = this.#deps;
     const { subject, force = false } = request;
     const isDefaults = unqualifiedSubject(subject) === '';
-    if (subject !== ALL_SUBJECTS) checkSubjectName(subject, { orContext: true });
+    if (subject !== GLOBAL_SETTINGS_SUBJECT) checkSubjectName(subject, { orContext: true });
     if (!isDefaults) access.check(caller, 'alterSettings', 'subject', subject);
     const values = checkedSettings(request);
     // Changing the registry's defaults needs a cluster-level ACL. So does IMPORT mode, which lets a
@@ -123,7 +128,7 @@ export class SchemaChanges {
       });
     });
     await access.audited(caller, 'alterSubjectSettings', request, changing);
-    return settingsOf(await this.#current(), subject);
+    return subjectSettingsOf(await this.#current(), subject);
   }
 
   async #add(
@@ -136,7 +141,7 @@ export class SchemaChanges {
     const { state } = candidate;
     const known = candidate.registered();
     if (known !== undefined) return toVersionedSchema(state, known);
-    checkMode(state, subject, id);
+    checkSubjectMode(state, subject, id);
     if (id === 0) {
       await threadBudget.step(caller, 'schema check', () => candidate.checkStrictly(request.text));
       const found = await threadBudget.run(
@@ -148,7 +153,7 @@ export class SchemaChanges {
         throw new RegistryError(
           'incompatible',
           `Schema being registered is incompatible with an earlier schema for subject "${subject}", details: ` +
-            `[${found.slice(0, 5).join('; ')}]. The level is ${settingsOf(state, subject).compatibility}`,
+            `[${found.slice(0, 5).join('; ')}]. The level is ${subjectSettingsOf(state, subject).compatibility}`,
         );
       }
     }
@@ -156,7 +161,7 @@ export class SchemaChanges {
     const value = {
       schema,
       version: Math.max(request.version, 0),
-      basis: basisOf(state, subject, schema.references),
+      basis: schemaChangeBasisOf(state, subject, schema.references),
     };
     const answer = await this.#propose(caller, { subject, change: { case: 'addition', value } });
     return answer && { ...schema, ...answer, subject, deleted: false };
@@ -184,7 +189,7 @@ export class SchemaChanges {
   }
 
   async #current(): Promise<SchemasState> {
-    await withRetries(this.#deps, () => this.#deps.freshness.untilCurrent());
+    await withFailoverRetries(this.#deps, () => this.#deps.freshness.untilCurrent());
     return this.#deps.image();
   }
 }
@@ -197,8 +202,8 @@ function deletedBy(state: SchemasState, request: SchemaVersionDeletion): number[
   const { subject, version, permanent } = request;
   const isWhole = version === 0;
   const named = isWhole
-    ? existingVersions(state, subject, true)
-    : [existingVersion(state, request, permanent || version !== LATEST_VERSION)];
+    ? requireSubjectVersions(state, subject, true)
+    : [requireSubjectVersion(state, request, permanent || version !== LATEST_SCHEMA_VERSION)];
   const live = named.filter(({ deleted }) => !deleted);
   const name = `Subject '${subject}'${isWhole ? '' : ` Version ${named[0]?.version}`}`;
   if (permanent && live.length > 0)

@@ -9,29 +9,29 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type { SchemaVersion, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
 import {
-  contextOfRecord,
-  contextsWithUse,
-  subjectInTopic,
+  schemaContextOfRecord,
+  contextsUsingSchema,
+  subjectInTopicContext,
 } from '@relevo/controller/schemas/contexts';
 import {
-  LATEST_VERSION,
-  existingVersion,
-  existingVersions,
-  referrersOf,
+  LATEST_SCHEMA_VERSION,
+  requireSubjectVersion,
+  requireSubjectVersions,
+  schemaReferrersOf,
   schemaOf,
-  schemasNamed,
-  settingsOf,
+  schemasByIdOrDigest,
+  subjectSettingsOf,
   subjectNames,
   versionsUsingSchema,
-  versionsOf,
+  subjectVersionsOf,
 } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import {
-  GLOBAL_CONTEXT,
-  contextOf,
+  GLOBAL_SCHEMA_CONTEXT,
+  schemaContextOfSubject,
   qualifiedSubject,
-  qualifyReferences,
+  qualifySchemaReferences,
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
@@ -44,7 +44,7 @@ import { authorizeSchemaReferences, subjectReadCheckFor } from '../core/schema-r
 import type { SubjectReadCheck } from '../core/schema-rights.ts';
 import { SubmittedSchema } from './submitted-schema.ts';
 import type { NewSchema, SchemaSearchOptions } from './submitted-schema.ts';
-import { transitiveImports, loadSchemaParsers } from './parsed-schemas.ts';
+import { transitiveSchemaReferences, loadSchemaParsers } from './parsed-schemas.ts';
 import type { ReferencedSchema, ParsedSchemaCache } from './parsed-schemas.ts';
 
 export interface SchemaServiceDeps extends TopicLookupDeps {
@@ -100,13 +100,13 @@ export class SchemaService {
     const state = await this.#current();
     const subjects = subjectNames(state).flatMap((subject) => {
       if (!hasPrefix(subject, prefix) || !this.#mayRead(caller, subject)) return [];
-      const versions = versionsOf(state, subject, deleted).map((one) =>
+      const versions = subjectVersionsOf(state, subject, deleted).map((one) =>
         toVersionedSchema(state, one),
       );
       const type = versions.at(-1)?.type;
       return type === undefined
         ? []
-        : { subject, type, versions, settings: settingsOf(state, subject) };
+        : { subject, type, versions, settings: subjectSettingsOf(state, subject) };
     });
     return { subjects };
   }
@@ -115,7 +115,7 @@ export class SchemaService {
   async inTopic<Request extends SchemaQuery>(request: Request): Promise<Request> {
     const { topic, subject } = request;
     if (!topic || !subject) return request;
-    return { ...request, subject: subjectInTopic(await this.#current(), topic, subject) };
+    return { ...request, subject: subjectInTopicContext(await this.#current(), topic, subject) };
   }
 
   async versions(
@@ -124,7 +124,7 @@ export class SchemaService {
     withDeleted: boolean,
   ): Promise<VersionedSchema[]> {
     const state = await this.#readable(caller, subject);
-    return existingVersions(state, subject, withDeleted).map((one) =>
+    return requireSubjectVersions(state, subject, withDeleted).map((one) =>
       toVersionedSchema(state, one),
     );
   }
@@ -152,7 +152,7 @@ export class SchemaService {
     for (const one of this.#readableImports(caller, state, found)) {
       imports.push({ name: one.name, text: await this.#textOf(state, one, query) });
     }
-    const references = qualifyReferences(found.context, found.references);
+    const references = qualifySchemaReferences(found.context, found.references);
     return { ...found, references, imports, text: await this.#textOf(state, found, query) };
   }
 
@@ -187,9 +187,9 @@ export class SchemaService {
   async referrers(caller: Caller, query: SchemaQuery): Promise<number[]> {
     const [state, { subject, version }] = await this.#find(caller, {
       ...query,
-      deleted: query.version !== LATEST_VERSION,
+      deleted: query.version !== LATEST_SCHEMA_VERSION,
     });
-    const all = referrersOf(state, subject, new Set([version]));
+    const all = schemaReferrersOf(state, subject, new Set([version]));
     return [
       ...new Set(
         all.filter(({ deleted }) => query.deleted === true || !deleted).map(({ id }) => id),
@@ -209,7 +209,7 @@ export class SchemaService {
     );
     const found = candidate.registered(withDeleted);
     if (found !== undefined) return toVersionedSchema(candidate.state, found);
-    existingVersions(candidate.state, request.subject, withDeleted);
+    requireSubjectVersions(candidate.state, request.subject, withDeleted);
     throw new RegistryError(
       'noSchema',
       `Schema not found: no version of '${request.subject}' has it`,
@@ -221,9 +221,10 @@ export class SchemaService {
     const { subject, version } = request;
     const candidate = await this.candidate(caller, { ...request, id: 0, guid: '', version: 0 });
     const { state } = candidate;
-    const { compatibility } = settingsOf(state, subject);
-    const isFirst = version === LATEST_VERSION && versionsOf(state, subject).length === 0;
-    const only = version === 0 || isFirst ? undefined : existingVersion(state, request);
+    const { compatibility } = subjectSettingsOf(state, subject);
+    const isFirst =
+      version === LATEST_SCHEMA_VERSION && subjectVersionsOf(state, subject).length === 0;
+    const only = version === 0 || isFirst ? undefined : requireSubjectVersion(state, request);
     const isNew = candidate.registered() === undefined;
     if (isNew)
       await threadBudget.step(caller, 'schema check', () => candidate.checkStrictly(request.text));
@@ -253,7 +254,7 @@ export class SchemaService {
     const state = await (unqualifiedSubject(subject) === ''
       ? this.#current()
       : this.#readable(caller, subject));
-    return settingsOf(state, subject);
+    return subjectSettingsOf(state, subject);
   }
 
   /**
@@ -270,10 +271,13 @@ export class SchemaService {
     const latest =
       given.text === '' &&
       given.metadata + given.ruleSet !== '' &&
-      versionsOf(state, given.subject).at(-1);
+      subjectVersionsOf(state, given.subject).at(-1);
     const { type, text, references } = latest ? schemaOf(state, latest) : given;
     const request = { ...given, type, text, references };
-    for (const { subject } of qualifyReferences(contextOf(given.subject), references))
+    for (const { subject } of qualifySchemaReferences(
+      schemaContextOfSubject(given.subject),
+      references,
+    ))
       access.check(caller, 'readSchemas', 'subject', subject);
     await loadSchemaParsers();
     const candidate = await threadBudget.step(
@@ -295,7 +299,11 @@ export class SchemaService {
         state,
         toVersionedSchema(
           state,
-          existingVersion(state, { subject, version: version || LATEST_VERSION }, query.deleted),
+          requireSubjectVersion(
+            state,
+            { subject, version: version || LATEST_SCHEMA_VERSION },
+            query.deleted,
+          ),
         ),
       ];
     }
@@ -312,13 +320,13 @@ export class SchemaService {
     const known = this.#deps.image();
     // If several registry namespaces have a schema with this id, a topic setting decides between
     // them. That setting may just have changed, so the metadata must be refreshed.
-    const isShared = Boolean(query.topic) && schemasNamed(known, id).length > 1;
+    const isShared = Boolean(query.topic) && schemasByIdOrDigest(known, id).length > 1;
     const state = isShared || readable(known) === undefined ? await this.#current() : known;
     const context = contextFor(state, name, query, mayRead);
     const use = readable(state) ?? versionsUsingSchema(state, name, context)[0];
     if (use === undefined) {
       const why =
-        schemasNamed(state, name, context).length > 0
+        schemasByIdOrDigest(state, name, context).length > 0
           ? ': it was deleted permanently. If it is registered again, it gets this id back'
           : '';
       throw new RegistryError('noSchema', `Schema ${String(name).slice(0, 40)} not found${why}`);
@@ -331,7 +339,7 @@ export class SchemaService {
   }
 
   #readableImports(caller: Caller, state: SchemasState, stored: StoredSchema): ReferencedSchema[] {
-    const imports = transitiveImports(state, stored);
+    const imports = transitiveSchemaReferences(state, stored);
     authorizeSchemaReferences(this.#deps.access, caller, imports);
     return imports;
   }
@@ -382,11 +390,12 @@ function contextFor(
   mayRead: SubjectReadCheck,
 ): string | undefined {
   const isGuid = typeof name === 'string';
-  if (isGuid && new Set(schemasNamed(image, name).map(({ digest }) => digest)).size < 2)
+  if (isGuid && new Set(schemasByIdOrDigest(image, name).map(({ digest }) => digest)).size < 2)
     return undefined;
-  if (topic) return contextOfRecord(image, name, { topic, subject }, mayRead);
+  if (topic) return schemaContextOfRecord(image, name, { topic, subject }, mayRead);
   return (
-    contextOf(subject) || (contextsWithUse(image, name, subject)[0] ?? (isGuid ? undefined : ''))
+    schemaContextOfSubject(subject) ||
+    (contextsUsingSchema(image, name, subject)[0] ?? (isGuid ? undefined : ''))
   );
 }
 
@@ -409,7 +418,9 @@ export function checkSubjectName(
     !/[\p{Cc}\p{Surrogate}]/u.test(subject);
   const name = unqualifiedSubject(subject);
   const isPlaced =
-    name === '' ? orContext : !/^:[.*]/.test(name) && contextOf(subject) !== GLOBAL_CONTEXT;
+    name === ''
+      ? orContext
+      : !/^:[.*]/.test(name) && schemaContextOfSubject(subject) !== GLOBAL_SCHEMA_CONTEXT;
   if (isName && isPlaced) return;
   const advice = isName
     ? 'Name a subject in a context like :.prod:orders-value'

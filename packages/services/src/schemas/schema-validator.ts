@@ -14,17 +14,17 @@ import type {
   PreAppendCheck,
   RecordCheck,
   RecordError,
-  RecordSource,
+  RecordCursorView,
 } from '@relevo/replicas/partition-io';
 import { InvalidRecordsError } from '@relevo/replicas/refusals';
 import { INTERNAL_CALLER } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import { withRetries } from '../core/failover-retries.ts';
+import { withFailoverRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 import { subjectReadCheckFor } from '../core/schema-rights.ts';
 import { loadSchemaParsers } from './parsed-schemas.ts';
-import { KeyOrValueCheck } from './key-or-value-check.ts';
-import type { KeyOrValueRule } from './key-or-value-check.ts';
+import { KeyOrValueSchemaCheck } from './key-or-value-check.ts';
+import type { KeyOrValueSchemaRule } from './key-or-value-check.ts';
 import type { SchemaServiceDeps } from './schema-service.ts';
 import type { SchemaViolationCounter } from './schema-violation-counter.ts';
 
@@ -37,7 +37,7 @@ export interface RecordSchemaValidatorDeps extends SchemaServiceDeps, RetryDeps 
   readonly violations: SchemaViolationCounter;
 }
 
-export interface UncheckedRecord {
+export interface SchemaUncheckedRecord {
   readonly key?: Uint8Array | undefined;
   readonly value?: Uint8Array | undefined;
   readonly headers?: readonly RecordHeader[];
@@ -52,7 +52,7 @@ interface Findings {
 
 export class RecordSchemaValidator {
   readonly #deps: RecordSchemaValidatorDeps;
-  readonly #rules = new WeakMap<LiveTopic, readonly KeyOrValueRule[]>();
+  readonly #rules = new WeakMap<LiveTopic, readonly KeyOrValueSchemaRule[]>();
 
   constructor(deps: RecordSchemaValidatorDeps) {
     this.#deps = deps;
@@ -78,18 +78,18 @@ export class RecordSchemaValidator {
   async refusalOf(
     caller: Caller,
     topic: LiveTopic,
-    records: readonly UncheckedRecord[],
+    records: readonly SchemaUncheckedRecord[],
   ): Promise<ApiError | undefined> {
     if (caller === INTERNAL_CALLER || !this.isOn(topic)) return undefined;
     const catchUp = (): Promise<void> =>
-      withRetries(this.#deps, () => this.#deps.freshness.untilCurrent());
+      withFailoverRetries(this.#deps, () => this.#deps.freshness.untilCurrent());
     return (await this.#check(caller, topic, () => sourceOf(records), catchUp))?.();
   }
 
   async #check(
     caller: Caller,
     topic: LiveTopic,
-    open: () => RecordSource,
+    open: () => RecordCursorView,
     catchUp: () => Promise<void>,
   ): Promise<PreAppendCheck | undefined> {
     const { threadBudget, violations } = this.#deps;
@@ -132,13 +132,13 @@ export class RecordSchemaValidator {
    */
   *#scan(
     caller: Caller,
-    rules: readonly KeyOrValueRule[],
-    records: RecordSource,
+    rules: readonly KeyOrValueSchemaRule[],
+    records: RecordCursorView,
     isCurrent: boolean,
   ): InterruptibleWork<Findings | undefined> {
     const { access, image, parsed, clock } = this.#deps;
     const mayRead = subjectReadCheckFor(access, caller);
-    const checks = rules.map((rule) => new KeyOrValueCheck(rule, image(), parsed, mayRead));
+    const checks = rules.map((rule) => new KeyOrValueSchemaCheck(rule, image(), parsed, mayRead));
     const found: Findings = { count: 0, lastMessage: '', refused: [] };
     const endMs = clock.monotonicMs() + CHECK_MAX_MS;
     for (let index = 0; found.refused.length < RECORD_ERRORS_MAX && records.next(); index++) {
@@ -161,7 +161,7 @@ export class RecordSchemaValidator {
     return found;
   }
 
-  #rulesOf(topic: LiveTopic): readonly KeyOrValueRule[] {
+  #rulesOf(topic: LiveTopic): readonly KeyOrValueSchemaRule[] {
     let rules = this.#rules.get(topic);
     if (rules === undefined) this.#rules.set(topic, (rules = schemaValidationRules(topic)));
     return rules;
@@ -173,7 +173,7 @@ export class RecordSchemaValidator {
  * records is listed before a rule that only counts them, because validation of a record stops at
  * the first violation.
  */
-export function schemaValidationRules({ name: topic, config }: LiveTopic): KeyOrValueRule[] {
+export function schemaValidationRules({ name: topic, config }: LiveTopic): KeyOrValueSchemaRule[] {
   const settings = topicSettings(config);
   const rules = (['key', 'value'] as const).flatMap((part) => {
     const confluent = part === 'key' ? 'confluentKey' : 'confluentValue';
@@ -194,7 +194,7 @@ export function schemaValidationRules({ name: topic, config }: LiveTopic): KeyOr
   return rules.sort((a, b) => Number(b.refuses) - Number(a.refuses));
 }
 
-function sourceOf(records: readonly UncheckedRecord[]): RecordSource {
+function sourceOf(records: readonly SchemaUncheckedRecord[]): RecordCursorView {
   let at = -1;
   return {
     next: () => ++at < records.length,

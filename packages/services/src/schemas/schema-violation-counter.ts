@@ -7,7 +7,7 @@ import type { BrokerConnections } from '@relevo/node/peers/broker-connections';
 import { fetchSchemaViolations } from '@relevo/node/peers/violation-calls';
 import type { Violation } from '@relevo/node/peers/violation-calls';
 import { existingTopic } from '../core/access.ts';
-import { userOf } from '../core/caller.ts';
+import { userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import type { SchemaServiceDeps } from './schema-service.ts';
 
@@ -26,7 +26,7 @@ export interface SchemaViolationCounterDeps
   readonly brokerCalls: BrokerConnections;
 }
 
-export interface ViolationList {
+export interface SchemaViolationList {
   readonly violations: readonly Violation[];
   readonly missingBrokers: readonly number[];
 }
@@ -49,7 +49,7 @@ export class SchemaViolationCounter {
     const { clock, logger } = this.#deps;
     const { host = '', protocol } = caller;
     const who = {
-      user: userOf(caller.principal),
+      user: userNameOfPrincipal(caller.principal),
       clientId: caller.clientId.slice(0, CLIENT_ID_LENGTH_MAX),
       host,
       protocol,
@@ -79,7 +79,7 @@ export class SchemaViolationCounter {
     return [...this.#producers].flatMap(([key, one]) => (key.startsWith(topicId) ? one : []));
   }
 
-  async list(caller: Caller, { topic }: { readonly topic: string }): Promise<ViolationList> {
+  async list(caller: Caller, { topic }: { readonly topic: string }): Promise<SchemaViolationList> {
     const { access, image, freshness, nodeId, brokerCalls } = this.#deps;
     access.check(caller, 'describeProducers', 'topic', topic);
     if (!image().topicsByName.has(topic)) await freshness.untilCurrent();

@@ -13,20 +13,24 @@ import type {
   StoredSchema,
 } from '@relevo/controller/parts/schemas';
 import {
-  LATEST_VERSION,
-  existingVersion,
+  LATEST_SCHEMA_VERSION,
+  requireSubjectVersion,
   schemaOf,
-  settingsOf,
-  versionsOf,
+  subjectSettingsOf,
+  subjectVersionsOf,
 } from '@relevo/controller/schemas/lookups';
 import { RegistryError, invalidSchema } from '@relevo/controller/schemas/registry-error';
-import { contextOf, qualifiedSubject, qualifyReferences } from '@relevo/domain/schema-contexts';
-import { guidOf } from '@relevo/schema/framing';
+import {
+  schemaContextOfSubject,
+  qualifiedSubject,
+  qualifySchemaReferences,
+} from '@relevo/domain/schema-contexts';
+import { schemaGuidFromBytes } from '@relevo/schema/framing';
 import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
-import { schemaForComparison, findingText } from '@relevo/schema/schema';
-import type { Finding, Schema } from '@relevo/schema/schema';
+import { schemaForComparison, schemaFindingText } from '@relevo/schema/schema';
+import type { SchemaFinding, Schema } from '@relevo/schema/schema';
 import { canonicalJson, isEquivalentJson, withConfluentVersion } from './contracts.ts';
-import { transitiveImports, parseWithImports } from './parsed-schemas.ts';
+import { transitiveSchemaReferences, parseSchemaWithReferences } from './parsed-schemas.ts';
 import type { ReferencedSchema, ParsedSchemaCache } from './parsed-schemas.ts';
 
 const FINDINGS_MAX = 100;
@@ -62,13 +66,13 @@ export class SubmittedSchema {
     settings?: Record<'mode' | 'normalize', string>,
   ) {
     checkLimits(request);
-    const { mode, normalize } = settings ?? settingsOf(state, request.subject);
-    const context = contextOf(request.subject);
+    const { mode, normalize } = settings ?? subjectSettingsOf(state, request.subject);
+    const context = schemaContextOfSubject(request.subject);
     const references = request.references.map((to) =>
       resolved(state, context, to, mode === 'IMPORT'),
     );
     const source = { type: request.type, text: request.text, context, references };
-    const { schema } = parseWithImports(state, source, { mayBeUnchecked: true });
+    const { schema } = parseSchemaWithReferences(state, source, { mayBeUnchecked: true });
     const isNormalized = !schema.unchecked && (request.normalize || normalize === 'true');
     this.state = state;
     this.#schema = schema;
@@ -96,7 +100,7 @@ export class SubmittedSchema {
 
   /** All schemas that the client's schema references, directly or indirectly. */
   get imports(): ReferencedSchema[] {
-    return transitiveImports(this.state, this.#canonical);
+    return transitiveSchemaReferences(this.state, this.#canonical);
   }
 
   /** Returns the subject's latest version that equals the submitted schema, or undefined if there is none. */
@@ -140,7 +144,7 @@ export class SubmittedSchema {
   }
 
   #keyOf(references: readonly SchemaReference[]): string {
-    return keyOf(qualifyReferences(this.#canonical.context, references));
+    return keyOf(qualifySchemaReferences(this.#canonical.context, references));
   }
 
   /**
@@ -150,8 +154,8 @@ export class SubmittedSchema {
    */
   #eligible(withDeleted: boolean, isWanted: (stored: StoredSchema) => boolean): SchemaVersion[] {
     const offer = this.#canonical;
-    const versions = versionsOf(this.state, offer.subject, withDeleted).slice(
-      offer.version === LATEST_VERSION ? -1 : 0,
+    const versions = subjectVersionsOf(this.state, offer.subject, withDeleted).slice(
+      offer.version === LATEST_SCHEMA_VERSION ? -1 : 0,
     );
     const matches = versions.filter((one) => {
       const stored = schemaOf(this.state, one);
@@ -178,23 +182,23 @@ export class SubmittedSchema {
   toStored({ hash }: Cryptography): StoredSchema {
     const { state } = this;
     const { subject, context, id, guid, type, text, references, ...own } = this.#canonical;
-    const latest = id === 0 ? versionsOf(state, subject).at(-1) : undefined;
+    const latest = id === 0 ? subjectVersionsOf(state, subject).at(-1) : undefined;
     const inherited = latest === undefined ? own : schemaOf(state, latest);
-    const next = (versionsOf(state, subject, true).at(-1)?.version ?? 0) + 1;
+    const next = (subjectVersionsOf(state, subject, true).at(-1)?.version ?? 0) + 1;
     const metadata =
       id === 0
         ? withConfluentVersion(
             own.metadata || inherited.metadata,
             next,
-            own.version === LATEST_VERSION,
+            own.version === LATEST_SCHEMA_VERSION,
           )
         : own.metadata;
     const ruleSet = own.ruleSet || inherited.ruleSet;
-    const targets = qualifyReferences(context, references).map(
-      (to) => schemaOf(state, existingVersion(state, to, true)).digest,
+    const targets = qualifySchemaReferences(context, references).map(
+      (to) => schemaOf(state, requireSubjectVersion(state, to, true)).digest,
     );
     const identity = JSON.stringify([type, text, keyOf(references), targets, metadata, ruleSet]);
-    const digest = guidOf(hash('sha256', utf8Encode(identity)).subarray(0, 16));
+    const digest = schemaGuidFromBytes(hash('sha256', utf8Encode(identity)).subarray(0, 16));
     const unchecked = this.#schema.unchecked?.reason.slice(0, REASON_LENGTH_MAX) ?? '';
     return { context, id, guid, digest, type, text, references, metadata, ruleSet, unchecked };
   }
@@ -205,9 +209,9 @@ export class SubmittedSchema {
    */
   *incompatibilities(parsed: ParsedSchemaCache, only?: SchemaVersion): InterruptibleWork<string[]> {
     const own = schemaForComparison(this.#schema);
-    const { compatibility: level } = settingsOf(this.state, this.#canonical.subject);
+    const { compatibility: level } = subjectSettingsOf(this.state, this.#canonical.subject);
     if (level === 'NONE') return [];
-    const all = only ? [only] : versionsOf(this.state, this.#canonical.subject);
+    const all = only ? [only] : subjectVersionsOf(this.state, this.#canonical.subject);
     const found: string[] = [];
     for (const one of all.slice(level.endsWith('TRANSITIVE') ? 0 : -1).reverse()) {
       if (this.#schema.unchecked && one.id === this.registered()?.id) continue;
@@ -235,11 +239,11 @@ export class SubmittedSchema {
    */
   *warnings(parsed: ParsedSchemaCache, only?: SchemaVersion): InterruptibleWork<string[]> {
     const found = new Map<string, string>();
-    for (const one of only ? [only] : versionsOf(this.state, this.#canonical.subject)) {
+    for (const one of only ? [only] : subjectVersionsOf(this.state, this.#canonical.subject)) {
       const old = schemaForComparison(parsed.get(this.state, schemaOf(this.state, one)));
       yield;
       if (typeof old === 'string' || old.type !== this.#schema.type) continue;
-      for (const text of this.#schema.warnings(old).map(findingText))
+      for (const text of this.#schema.warnings(old).map(schemaFindingText))
         if (found.has(text) || found.size < FINDINGS_MAX)
           found.set(text, `data of version ${one.version}: ${text}`);
       yield;
@@ -253,12 +257,13 @@ export class SubmittedSchema {
    * nothing is checked.
    */
   checkStrictly(text: string): void {
-    if (text !== '') parseWithImports(this.state, { ...this.#canonical, text }, { strict: true });
+    if (text !== '')
+      parseSchemaWithReferences(this.state, { ...this.#canonical, text }, { strict: true });
   }
 }
 
-const texts = (context: string, findings: readonly Finding[]): string[] =>
-  findings.slice(0, FINDINGS_MAX).map((finding) => `${context}: ${findingText(finding)}`);
+const texts = (context: string, findings: readonly SchemaFinding[]): string[] =>
+  findings.slice(0, FINDINGS_MAX).map((finding) => `${context}: ${schemaFindingText(finding)}`);
 
 const keyOf = (references: readonly SchemaReference[]): string =>
   references
@@ -291,7 +296,7 @@ function resolved(
 ): SchemaReference {
   const to = { subject: qualifiedSubject(context, subject), version };
   try {
-    return { name, subject, version: existingVersion(state, to, withDeleted).version };
+    return { name, subject, version: requireSubjectVersion(state, to, withDeleted).version };
   } catch (error) {
     if (!(error instanceof RegistryError)) throw error;
     throw invalidSchema(

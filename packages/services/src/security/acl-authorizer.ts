@@ -7,23 +7,27 @@
  * of both its MQTT topic name and the Kafka topic that stores it. A topic that holds data copied
  * from other topics or groups is subject to their ACLs too.
  */
-import { CLUSTER_NAME, coversAction, coversName } from '@relevo/base/rights';
+import {
+  ACL_CLUSTER_RESOURCE_NAME,
+  aclCoversAction,
+  aclCoversResourceName,
+} from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { SecurityState } from '@relevo/controller/parts/security';
 import { topicOfSubject } from '@relevo/controller/schemas/contexts';
-import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
+import { MIRROR_STATE_CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
-import { filterCovers, isMqttName, filtersOverlap } from '@relevo/domain/mqtt-names';
+import { mqttFilterCovers, isMqttName, mqttFiltersOverlap } from '@relevo/domain/mqtt-names';
 import {
   CLIENT_ID_PLACEHOLDER,
   fillFilterPlaceholders,
-  isPlaceholder,
+  isMqttAclPlaceholder,
 } from '@relevo/domain/mqtt-rules';
 import { parseNameList } from '@relevo/node/config/security-config';
 import type { SecurityConfig } from '@relevo/node/config/security-config';
 import type { Authorizer, MqttAclResource } from '../core/access.ts';
-import { canonicalHost, userOf } from '../core/caller.ts';
+import { canonicalHost, userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import {
   isReadOrDescribeAcl,
@@ -74,7 +78,10 @@ export class AclAuthorizer implements Authorizer {
     if (type === 'mqttTopic') return this.#verdictOnFilter(caller, action, name);
     const isGuarded = type === 'topic' && needsOwnRule(action, name);
     const inherited = this.#verdictOnOrigin(caller, principals, right);
-    const patterns = this.#index.matching(type, type === 'cluster' ? CLUSTER_NAME : name);
+    const patterns = this.#index.matching(
+      type,
+      type === 'cluster' ? ACL_CLUSTER_RESOURCE_NAME : name,
+    );
     let allowing: Acl | undefined;
     for (const byPrincipal of patterns) {
       for (const principal of principals) {
@@ -160,7 +167,8 @@ export class AclAuthorizer implements Authorizer {
     // useful if only the exact name `foo` is denied, so test it with a longer name, `foo\0`.
     return rules.some(
       ({ deny, name, prefixed }) =>
-        !deny && !denials.some((denial) => coversName(denial, prefixed ? `${name}\0` : name)),
+        !deny &&
+        !denials.some((denial) => aclCoversResourceName(denial, prefixed ? `${name}\0` : name)),
     );
   }
 
@@ -176,7 +184,7 @@ export class AclAuthorizer implements Authorizer {
     const clientId = CLIENT_ID_PLACEHOLDER;
     const filter = fillFilterPlaceholders(
       { name: name === '*' ? '#' : name, deny: false },
-      userOf(caller.principal),
+      userNameOfPrincipal(caller.principal),
       clientId,
     );
     if (filter === undefined) return NO_RULE;
@@ -198,7 +206,11 @@ export class AclAuthorizer implements Authorizer {
     const denied: string[] = [];
     const allowing: (readonly [string, Acl])[] = [];
     for (const rule of this.#index.mqttRules(principals, filter)) {
-      const named = fillFilterPlaceholders(rule, userOf(caller.principal), caller.clientId);
+      const named = fillFilterPlaceholders(
+        rule,
+        userNameOfPrincipal(caller.principal),
+        caller.clientId,
+      );
       if (named === undefined || !applies(rule, action, caller)) continue;
       if (rule.deny && forbids(named, filter)) return { allowed: false, rule };
       if (rule.deny) denied.push(named);
@@ -216,7 +228,7 @@ export class AclAuthorizer implements Authorizer {
 
   #principalsOf({ principal }: Subject): readonly string[] | 'super' {
     const { isAdmin = false, roles = [] } = principal.kind === 'user' ? principal : {};
-    const user = userOf(principal);
+    const user = userNameOfPrincipal(principal);
     const own = [
       `User:${user}`,
       ...roles.map((role) => `Role:${role}`),
@@ -243,15 +255,16 @@ const NO_RULE: AclVerdict = { allowed: false, rule: undefined };
  */
 const needsOwnRule = (action: Action, topic: string): boolean =>
   topic.startsWith(AUDIT_TOPIC) ||
-  (action === 'read' && (topic.startsWith('__relevo_mqtt_') || topic === CHUNKS_TOPIC));
+  (action === 'read' &&
+    (topic.startsWith('__relevo_mqtt_') || topic === MIRROR_STATE_CHUNKS_TOPIC));
 
 const namesAll = (rule: string, filter: string): boolean =>
-  rule === '*' || filterCovers(rule, filter);
+  rule === '*' || mqttFilterCovers(rule, filter);
 const namesSome = (rule: string, filter: string): boolean =>
-  rule === '*' || filtersOverlap(rule, filter);
+  rule === '*' || mqttFiltersOverlap(rule, filter);
 
 const applies = (rule: Acl, action: Action, { host }: Subject): boolean =>
-  coversAction(rule, action) && (rule.host === '*' || canonicalHost(rule.host) === host);
+  aclCoversAction(rule, action) && (rule.host === '*' || canonicalHost(rule.host) === host);
 
 type ByPrincipal = Map<string, Acl[]>;
 
@@ -287,7 +300,7 @@ class AclIndex {
       if (rule.type === 'mqttTopic' && /[+#{*]/.test(rule.name)) {
         append(this.#mqttWildcards, rule.principal, rule);
         this.#mqttFilters.add(
-          rule.name.replaceAll(/[^/]+/g, (level) => (isPlaceholder(level) ? '+' : level)),
+          rule.name.replaceAll(/[^/]+/g, (level) => (isMqttAclPlaceholder(level) ? '+' : level)),
         );
       }
     }

@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { AuditEvent } from '@relevo/domain/audit-event';
-import { userOf } from '../core/caller.ts';
+import { userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 
 type Repeating = 'login' | 'loginFailed' | 'denied' | 'wouldDeny';
@@ -142,7 +142,7 @@ export class AuditLog {
 }
 
 const factsOf = ({ principal, host = '', clientId, protocol }: Caller): Omit<Facts, 'kind'> => ({
-  user: userOf(principal),
+  user: userNameOfPrincipal(principal),
   host,
   clientId: clientId.slice(0, TEXT_MAX),
   protocol,

@@ -14,7 +14,7 @@ import { saslMechanismsOf } from '@relevo/node/config/listener-security';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { parsePrincipalMappingRules } from '@relevo/node/config/principal-rules';
 import type { PrincipalMapper } from '@relevo/node/config/principal-rules';
-import type { Mechanism, SecurityConfig } from '@relevo/node/config/security-config';
+import type { SaslMechanismName, SecurityConfig } from '@relevo/node/config/security-config';
 import type { Caller } from '../core/caller.ts';
 import type { AuditLog } from './audit.ts';
 import { ADMIN_USER } from './passwords.ts';
@@ -77,7 +77,7 @@ export class Authenticator {
   }
 
   /** Returns the SASL mechanisms that this client may use. */
-  mechanisms(applicant: UnauthenticatedClient): readonly Mechanism[] {
+  mechanisms(applicant: UnauthenticatedClient): readonly SaslMechanismName[] {
     if (applicant.security.login !== 'sasl') return [];
     return saslMechanismsOf(this.#config).filter(
       (name) => name.startsWith('SCRAM') || this.acceptsSecrets(applicant),
@@ -189,7 +189,7 @@ export class Authenticator {
   /** Logs the client in if `isRight` confirms its password. Otherwise rejects, after a delay that slows guessing. */
   async withProof(
     applicant: UnauthenticatedClient,
-    mechanism: Mechanism,
+    mechanism: SaslMechanismName,
     credential: Credential,
     isRight: () => boolean | Promise<boolean>,
   ): Promise<Login> {

@@ -1,7 +1,7 @@
 /** The logins, rights, quotas and audit log of a node. */
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { isClusterUnused } from '@relevo/controller/archive/restore-commands';
 import type { NodeComponent } from '@relevo/node/component';
 import {
@@ -39,7 +39,7 @@ export interface SecurityServices {
 
 export interface SecurityDeps
   extends NodeDeps, Pick<AuditWriterDeps, 'image' | 'brokerCalls' | 'partitions'> {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly settings: NodeSettings;
   readonly freshness: MetadataFreshness;
   readonly topicsOfMqttFilter: (filter: string) => readonly string[];

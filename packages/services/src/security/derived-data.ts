@@ -1,19 +1,19 @@
 /** Identifies topics that hold data copied from other topics or groups, and so inherit the originals' ACLs. */
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { coversAction } from '@relevo/base/rights';
+import { aclCoversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import { originOfStrandedTopic } from '@relevo/domain/stranded-topics';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
-import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
+import { schemaContextOfSubject, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { ClusterImage } from '@relevo/controller/image';
-import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
+import { IDEMPOTENCY_KEYS_TOPIC } from '@relevo/coordination/carried/entries';
 
 const STATE_TOPICS = new Set([
   GROUPS_TOPIC,
   SHARE_STATE_TOPIC,
   TRANSACTIONS_TOPIC,
-  KEYS_TOPIC,
+  IDEMPOTENCY_KEYS_TOPIC,
   SCHEDULES_TOPIC,
 ]);
 
@@ -27,7 +27,7 @@ export function strandedTopicOrigin(
 ): string | undefined {
   if (type === 'subject') {
     const origin = originOfStrandedTopic(unqualifiedSubject(name));
-    return origin && contextOf(name) + origin;
+    return origin && schemaContextOfSubject(name) + origin;
   }
   const origin = type === 'topic' ? originOfStrandedTopic(name) : undefined;
   if (origin === undefined || image().topicsByName.has(origin)) return origin;
@@ -42,7 +42,7 @@ export const isInternalTopicRead = ({ action, type, name }: Right): boolean =>
 export const isReadOrDescribeAcl = (rule: Acl): boolean =>
   ['topic', 'group', 'transactionalId'].includes(rule.type) &&
   !rule.name.startsWith('__') &&
-  (coversAction(rule, 'read') || coversAction(rule, 'describe'));
+  (aclCoversAction(rule, 'read') || aclCoversAction(rule, 'describe'));
 
 /** Whether the ACL's resource name starts with `__` or `stranded`, the prefixes of topics that brokers create. */
 export const namesBrokerCreatedTopic = ({ name }: Acl): boolean =>

@@ -7,10 +7,10 @@ import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import {
-  ITERATIONS_MIN,
+  SCRAM_ITERATIONS_MIN,
   SALT_BYTES,
   SCRAM_MECHANISMS,
-  hashOf,
+  scramHashNameOf,
   scramKeys,
 } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
@@ -54,7 +54,7 @@ export class PasswordVerifier {
     for (const mechanism of SCRAM_MECHANISMS) {
       const blank = this.decoy(ADMIN_USER, mechanism);
       const salted = await cryptography.pbkdf2(
-        hashOf(mechanism),
+        scramHashNameOf(mechanism),
         adminPassword,
         fromBase64(blank.salt),
         blank.iterations,
@@ -96,7 +96,7 @@ export class PasswordVerifier {
     return {
       user,
       mechanism,
-      iterations: ITERATIONS_MIN,
+      iterations: SCRAM_ITERATIONS_MIN,
       salt: toBase64(salt.subarray(0, SALT_BYTES)),
       storedKey: '',
       serverKey: '',
@@ -132,7 +132,7 @@ export class PasswordVerifier {
     const isRight = this.#last.then(async () => {
       const { mechanism, salt, iterations, storedKey } = credential;
       const salted = await cryptography.pbkdf2(
-        hashOf(mechanism),
+        scramHashNameOf(mechanism),
         password,
         fromBase64(salt),
         iterations,

@@ -5,10 +5,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Counter, Ports } from '@relevo/base/ports';
-import type { StateBudgets } from '@relevo/base/state-budgets';
+import type { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { quotaKey } from '@relevo/controller/parts/security';
 import type { Quota, QuotaName, SecurityState } from '@relevo/controller/parts/security';
-import { userOf } from '../core/caller.ts';
+import { userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 
 /** An idle client may save up this many ms of its quota for a burst. Controller mutations get 11 s, as in Kafka. */
@@ -28,7 +28,7 @@ const ACCOUNT_BYTES = 150;
 const CLIENT_ID_MAX = 256;
 
 export interface ClientQuotasDeps extends Pick<Ports, 'clock' | 'metrics'> {
-  readonly stateBudgets: StateBudgets;
+  readonly stateBudgets: StateMemoryBudgets;
   readonly image: () => SecurityState;
 }
 
@@ -65,7 +65,7 @@ export class ClientQuotas {
       rate +
       quotaKey({
         name,
-        user: user === '' ? userOf(caller.principal) : user,
+        user: user === '' ? userNameOfPrincipal(caller.principal) : user,
         clientId: clientId === '' ? caller.clientId.slice(0, CLIENT_ID_MAX) : clientId,
         ip: ip === '' ? caller.host : ip,
       });
@@ -112,7 +112,7 @@ export class ClientQuotas {
     if (quotas.size === 0) return undefined;
     const at = (user?: string, clientId?: string, ip?: string): Quota | undefined =>
       quotas.get(quotaKey({ name, user, clientId, ip }));
-    for (const user of [userOf(caller.principal), '', undefined]) {
+    for (const user of [userNameOfPrincipal(caller.principal), '', undefined]) {
       const quota = at(user, caller.clientId) ?? at(user, '') ?? at(user);
       if (quota !== undefined) return quota;
     }
@@ -121,11 +121,11 @@ export class ClientQuotas {
 }
 
 /** Sums the sizes of all byte arrays, such as batches, keys and values, in a request or response object. */
-export function payloadBytes(message: unknown): number {
+export function quotaPayloadBytes(message: unknown): number {
   if (message instanceof Uint8Array) return message.length;
   if (typeof message !== 'object' || message === null) return 0;
   let bytes = 0;
-  for (const field of Object.values(message)) bytes += payloadBytes(field);
+  for (const field of Object.values(message)) bytes += quotaPayloadBytes(field);
   return bytes;
 }
 

@@ -11,11 +11,11 @@
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
-import { listText } from '@relevo/base/list-text';
+import { joinAsProseList } from '@relevo/base/list-text';
 import type { Ports } from '@relevo/base/ports';
-import { hashOf, xor } from '@relevo/base/scram';
+import { scramHashNameOf, xor } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
-import { userOf } from '../core/caller.ts';
+import { userNameOfPrincipal } from '../core/caller.ts';
 import { authenticationError } from './authenticator.ts';
 import type { UnauthenticatedClient, Authenticator } from './authenticator.ts';
 import { toBase64, fromBase64 } from './passwords.ts';
@@ -58,7 +58,7 @@ export function beginSasl(
     const others = applicant.tls === undefined ? [...enabled, 'TLS'] : enabled;
     const error = new ApiError(
       'UNSUPPORTED_SASL_MECHANISM',
-      `this mechanism is not enabled here: use ${listText(others, 'or')}`,
+      `this mechanism is not enabled here: use ${joinAsProseList(others, 'or')}`,
     );
     throw logins.refused(applicant, 'none', error);
   }
@@ -92,7 +92,8 @@ const bearer =
     if (whole === undefined || token === undefined) throw refused();
     try {
       const login = await logins.withToken(applicant, token);
-      if (authzid && unescaped(authzid) !== userOf(login.principal)) throw refused(NOT_ITSELF);
+      if (authzid && unescaped(authzid) !== userNameOfPrincipal(login.principal))
+        throw refused(NOT_ITSELF);
       return { reply: '', login };
     } catch (error) {
       if (!(error instanceof ApiError) || error.retriable) throw error;
@@ -125,7 +126,7 @@ const scram =
       const hasRepeatedNonce = echoed === theirs + nonce;
       if (echoed !== nonce && !hasRepeatedNonce)
         throw refused('the nonce is from another login: a SCRAM exchange cannot be replayed');
-      const name = hashOf(mechanism);
+      const name = scramHashNameOf(mechanism);
       const sign = (key: string): Uint8Array =>
         cryptography.hmac(name, fromBase64(key), `${bare},${challenge},${signed}`);
       const { storedKey, serverKey } = credential;

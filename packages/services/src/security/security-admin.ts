@@ -1,24 +1,33 @@
 /** Describes and changes users, rights and quotas. */
 import type { Cryptography, Random } from '@relevo/base/ports';
 import type { DeadLetterRight, Right } from '@relevo/base/rights';
-import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
-import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  SCRAM_ITERATIONS_MIN,
+  SALT_BYTES,
+  SCRAM_MECHANISMS,
+  scramHashNameOf,
+} from '@relevo/base/scram';
+import {
+  METADATA_VERSION,
+  USER_OWNERSHIP_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { PlainFields } from '@relevo/controller/parts/part';
-import { parseRight } from '@relevo/controller/parts/security';
+import type { UnbrandedFields } from '@relevo/controller/parts/part';
+import { parseAclPermission } from '@relevo/controller/parts/security';
 import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
-import { validateRecord } from '@relevo/controller/records';
+import { validateMetadataRecord } from '@relevo/controller/records';
 import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
 import type { AclMode } from '@relevo/node/config/security-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { AclFilterPrincipals } from '@relevo/node/lifecycle/change-lock-keys';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { AccessControl } from '../core/access.ts';
-import { canonicalHost, userOf } from '../core/caller.ts';
+import { canonicalHost, userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import { deadLetterOwnerMayWrite } from '../core/owners.ts';
-import { checkCount } from '../core/request-limits.ts';
+import { checkRequestEntryCount } from '../core/request-limits.ts';
 import type { AclAuthorizer, AclVerdict } from './acl-authorizer.ts';
 import { toBase64 } from './passwords.ts';
 import type { PasswordVerifier } from './passwords.ts';
@@ -26,7 +35,7 @@ import {
   checkUserIsEditable,
   parseOrInvalidRequest,
   passwordRecord,
-  removalRecordOf,
+  securityRemovalRecordOf,
 } from './security-records.ts';
 
 export type SecuritySection = keyof SecurityState;
@@ -40,7 +49,7 @@ export interface PermissionQuery {
   readonly user: string;
   readonly roles: readonly string[];
   readonly host: string;
-  readonly rights: readonly PlainFields<Right>[];
+  readonly rights: readonly UnbrandedFields<Right>[];
 }
 
 export interface SecurityAdminDeps {
@@ -95,7 +104,7 @@ export class SecurityAdmin {
     checkSecurityLevel(image());
     const records = decide(image());
     checkSecurityLevel(image(), records);
-    checkCount(
+    checkRequestEntryCount(
       'changes',
       records.filter(({ kind }) => kind !== 'userDeletion').length,
       SECURITY_CHANGES_MAX,
@@ -135,16 +144,16 @@ export class SecurityAdmin {
     for (const mechanism of SCRAM_MECHANISMS) {
       const salt = random.bytes(SALT_BYTES);
       const saltedPassword = await cryptography.pbkdf2(
-        hashOf(mechanism),
+        scramHashNameOf(mechanism),
         password,
         salt,
-        ITERATIONS_MIN,
+        SCRAM_ITERATIONS_MIN,
       );
       records.push(
         passwordRecord(passwords, {
           user,
           mechanism,
-          iterations: ITERATIONS_MIN,
+          iterations: SCRAM_ITERATIONS_MIN,
           salt,
           saltedPassword,
         }),
@@ -169,10 +178,14 @@ export class SecurityAdmin {
         ({ user }) => user !== undefined && principals.has(`User:${user}`),
       ),
       ...[...acls.values()].filter(({ principal, deny }) => !deny && principals.has(principal)),
-    ].map(removalRecordOf);
-    if (levelOf(this.#deps.image().features, METADATA_VERSION) < OWNERS_LEVEL) return removals;
+    ].map(securityRemovalRecordOf);
+    if (
+      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
+      USER_OWNERSHIP_FEATURE_LEVEL
+    )
+      return removals;
     const deletions = users.map((user) => ({ kind: 'userDeletion', user, epoch: 0 }) as const);
-    return [...removals, ...deletions.filter((one) => validateRecord(one) === undefined)];
+    return [...removals, ...deletions.filter((one) => validateMetadataRecord(one) === undefined)];
   }
 
   /**
@@ -202,11 +215,13 @@ export class SecurityAdmin {
   ): Promise<{ readonly user: string; readonly verdicts: AclVerdict[] }> {
     const { access, authorizer, passwords, freshness } = this.#deps;
     const isOwn =
-      ['', userOf(caller.principal)].includes(user) && roles.length === 0 && host === '';
+      ['', userNameOfPrincipal(caller.principal)].includes(user) &&
+      roles.length === 0 &&
+      host === '';
     if (!isOwn) access.check(caller, 'describeRights', 'cluster');
-    checkCount('rights and roles', rights.length * (1 + roles.length));
+    checkRequestEntryCount('rights and roles', rights.length * (1 + roles.length));
     await freshness.untilCurrent();
-    const name = user || userOf(caller.principal);
+    const name = user || userNameOfPrincipal(caller.principal);
     const other = {
       principal: { kind: 'user', name, roles, isAdmin: passwords.isAdmin(name) },
       host: canonicalHost(host),
@@ -216,7 +231,7 @@ export class SecurityAdmin {
       verdicts: rights.map((right) =>
         authorizer.verdict(
           isOwn ? caller : other,
-          parseOrInvalidRequest(() => parseRight(right)),
+          parseOrInvalidRequest(() => parseAclPermission(right)),
         ),
       ),
     };

@@ -4,20 +4,20 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { ANONYMOUS_NAME, CLUSTER_NAME } from '@relevo/base/rights';
+import { ANONYMOUS_NAME, ACL_CLUSTER_RESOURCE_NAME } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
-import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
+import { ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
-import type { PlainFields } from '@relevo/controller/parts/part';
-import { SECURITY_RECORDS } from '@relevo/controller/parts/security';
+import type { UnbrandedFields } from '@relevo/controller/parts/part';
+import { SECURITY_METADATA_RECORDS } from '@relevo/controller/parts/security';
 import type {
-  AccessRule,
+  AclMetadataRecord,
   QuotaEntity,
   RoleMember,
   SecurityRecord,
 } from '@relevo/controller/parts/security';
-import { validateRecord } from '@relevo/controller/records';
-import { validateMqttRule } from '@relevo/domain/mqtt-rules';
+import { validateMetadataRecord } from '@relevo/controller/records';
+import { validateMqttAcl } from '@relevo/domain/mqtt-rules';
 import { z } from 'zod';
 import { canonicalHost } from '../core/caller.ts';
 import { toBase64 } from './passwords.ts';
@@ -39,8 +39,10 @@ export function passwordRecord(passwords: PasswordVerifier, wanted: NewPassword)
   const unacceptable = (why: string): ApiError => new ApiError('UNACCEPTABLE_CREDENTIAL', why);
   checkUserIsEditable(passwords, user);
   const mechanism = mechanismNamed(wanted.mechanism);
-  if (iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX) {
-    throw unacceptable(`${iterations} iterations: use ${ITERATIONS_MIN} to ${ITERATIONS_MAX}`);
+  if (iterations < SCRAM_ITERATIONS_MIN || iterations > ITERATIONS_MAX) {
+    throw unacceptable(
+      `${iterations} iterations: use ${SCRAM_ITERATIONS_MIN} to ${ITERATIONS_MAX}`,
+    );
   }
   if (saltedPassword.length === 0) throw unacceptable('the salted password is empty');
   const keys = passwords.keysOf(mechanism, saltedPassword);
@@ -58,7 +60,7 @@ export function passwordRecord(passwords: PasswordVerifier, wanted: NewPassword)
   );
 }
 
-export function passwordRemoval(
+export function passwordRemovalRecord(
   passwords: PasswordVerifier,
   user: string,
   mechanism: string,
@@ -94,21 +96,25 @@ export function checkUserIsEditable(passwords: PasswordVerifier, user: string): 
     );
 }
 
-export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: string): AccessRule {
-  if (acl.type === 'cluster' && acl.name !== CLUSTER_NAME)
-    throw invalid(`the name of the cluster in a rule must be ${CLUSTER_NAME}`);
+export function aclRecord(
+  acl: UnbrandedFields<Acl>,
+  removed: boolean,
+  mirror?: string,
+): AclMetadataRecord {
+  if (acl.type === 'cluster' && acl.name !== ACL_CLUSTER_RESOURCE_NAME)
+    throw invalid(`the name of the cluster in a rule must be ${ACL_CLUSTER_RESOURCE_NAME}`);
   if (!acl.principal.includes(':')) throw invalid('the principal must be User:NAME or Role:NAME');
   const record = parseOrInvalidRequest(() =>
-    SECURITY_RECORDS.accessRule.parse({ ...acl, removed, mirror }),
+    SECURITY_METADATA_RECORDS.accessRule.parse({ ...acl, removed, mirror }),
   );
   valid(record);
-  const problem = record.type === 'mqttTopic' ? validateMqttRule(record) : undefined;
+  const problem = record.type === 'mqttTopic' ? validateMqttAcl(record) : undefined;
   if (problem !== undefined) throw invalid(problem);
   return record;
 }
 
 /** Throws if the ACL's principal or host can never match a client. Requests in the Kafka protocol skip this check. */
-export function checkAclCanMatch({ principal, host }: PlainFields<Acl>): void {
+export function checkAclCanMatch({ principal, host }: UnbrandedFields<Acl>): void {
   if (!/^(User|Role):./.test(principal) || principal === 'Role:*')
     throw invalid('the principal must be User:NAME, Role:NAME or User:*');
   if (host !== '*' && !IP_ADDRESS.safeParse(host).success)
@@ -138,10 +144,10 @@ export function quotaRecord(
     rate: rate ?? '',
     removed: rate === undefined,
   };
-  return valid(parseOrInvalidRequest(() => SECURITY_RECORDS.clientQuota.parse(fields)));
+  return valid(parseOrInvalidRequest(() => SECURITY_METADATA_RECORDS.clientQuota.parse(fields)));
 }
 
-export const removalRecordOf = (record: SecurityRecord): SecurityRecord => ({
+export const securityRemovalRecordOf = (record: SecurityRecord): SecurityRecord => ({
   ...record,
   removed: true,
 });
@@ -156,7 +162,7 @@ export function parseOrInvalidRequest<Value>(parse: () => Value): Value {
 }
 
 function valid(record: SecurityRecord, code: ErrorCode = 'INVALID_REQUEST'): SecurityRecord {
-  const problem = validateRecord(record);
+  const problem = validateMetadataRecord(record);
   if (problem !== undefined) throw new ApiError(code, problem);
   return record;
 }

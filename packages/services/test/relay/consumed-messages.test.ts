@@ -6,7 +6,7 @@ import {
 } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumedRecord } from '@relevo/rpc/gen/client/fetch';
 import { recordHeader } from '@relevo/rpc/gen/client/produce';
-import { splitIntoMessages } from '#compiled/relay/consumed-messages';
+import { groupRecordsIntoMessages } from '#compiled/relay/consumed-messages';
 import { describe, expect, test } from 'vitest';
 
 const record = (offset: number, bytes: number): ConsumedRecord =>
@@ -16,7 +16,7 @@ describe('records in messages', () => {
   test('are all sent, in order, in messages below the limit', () => {
     const records = Array.from({ length: 60 }, (_, offset) => record(offset, 700 * 1024));
     records.splice(30, 0, record(30, RPC_MESSAGE_BYTES_MAX - 200));
-    const { messages, tooLarge } = splitIntoMessages(records, 'orders-0');
+    const { messages, tooLarge } = groupRecordsIntoMessages(records, 'orders-0');
     expect(tooLarge).toBeUndefined();
     expect(messages.flat()).toEqual(records);
     expect(messages.length).toBe(61);
@@ -28,14 +28,14 @@ describe('records in messages', () => {
 
   test('share a message if they are small', () => {
     const records = Array.from({ length: 1_000 }, (_, offset) => record(offset, 1_000));
-    expect(splitIntoMessages(records, 'orders-0').messages.length).toBe(2);
-    expect(splitIntoMessages([], 'orders-0').messages).toEqual([]);
+    expect(groupRecordsIntoMessages(records, 'orders-0').messages.length).toBe(2);
+    expect(groupRecordsIntoMessages([], 'orders-0').messages).toEqual([]);
   });
 
   test('are reported if too large for any message, headers included', () => {
     const headers = [recordHeader({ key: 'h', value: new Uint8Array(RPC_MESSAGE_BYTES_MAX) })];
     const large = consumedRecord({ offset: 7, headers });
-    const { messages, tooLarge } = splitIntoMessages(
+    const { messages, tooLarge } = groupRecordsIntoMessages(
       [record(6, 1), large, record(8, 1)],
       'orders-0',
     );

@@ -5,7 +5,7 @@ import { RecordCursor } from '@relevo/record/records';
 import { fetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { maxEncodedSize } from '#compiled/relay/consumed-messages';
+import { maxEncodedRecordBytes } from '#compiled/relay/consumed-messages';
 import { BatchDecoder, recordAtCursor } from '#compiled/relay/decoded-batches';
 import { expect, test } from 'vitest';
 
@@ -18,7 +18,7 @@ test('headers are decoded only until the record is too large for any message', (
   cursor.next();
   const record = recordAtCursor(cursor, { partition: 0, leaderEpoch: 0 });
   expect(record.headers.length).toBeLessThan(700_000);
-  expect(maxEncodedSize(record)).toBeGreaterThan(RPC_MESSAGE_BYTES_MAX);
+  expect(maxEncodedRecordBytes(record)).toBeGreaterThan(RPC_MESSAGE_BYTES_MAX);
 });
 
 test('an uncompressed batch of very many records is decoded in parts', async () => {

@@ -1,8 +1,8 @@
 /** What Relevo adds to Kafka's ACLs and quotas. The differential test compares the rest with Kafka. */
 import { ApiError } from '@relevo/base/errors';
-import { StateBudgets } from '@relevo/base/state-budgets';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { replay } from '@relevo/controller/replay';
+import { replayMetadataRecords } from '@relevo/controller/replay';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { AclAuthorizer } from '#compiled/security/acl-authorizer';
@@ -18,7 +18,8 @@ const callerOf = (name: string, clientId = 'app') => ({
   clientId,
   protocol: 'grpc',
 });
-const imageOf = (records) => replay(EMPTY_IMAGE, records, { index: 1, term: 1 }).image;
+const imageOf = (records) =>
+  replayMetadataRecords(EMPTY_IMAGE, records, { index: 1, term: 1 }).image;
 const rule = (principal: string, name: string, more = {}) =>
   aclRecord(
     {
@@ -84,7 +85,7 @@ test('only a rule that names the audit log opens it', () => {
 function quotasWith(records, clock = { monotonicMs: () => 0 }) {
   const image = imageOf(records);
   return new ClientQuotas({
-    stateBudgets: new StateBudgets(100_000),
+    stateBudgets: new StateMemoryBudgets(100_000),
     image: () => image,
     clock,
     metrics: new PromMetrics(),

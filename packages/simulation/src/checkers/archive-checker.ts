@@ -7,18 +7,21 @@ import { Buffer } from 'node:buffer';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
-import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
+import type { ArchivePointer, RestorePointChange } from '@relevo/controller/parts/archive';
 import { manifestListsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
 import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { baseOffsetAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { SimulatedStore, StoreRequest } from '../world/simulated-store.ts';
+import type {
+  SimulatedObjectStore,
+  SimulatedObjectStoreRequest,
+} from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
-import { ArchiveWalker, originalObjectKey, redactedCopies } from './bucket.ts';
-import { firstDifference, lastValuesByKey, visibleRecords } from './commits.ts';
+import { ArchiveWalker, originalObjectKey, redactedArchiveCopies } from './bucket.ts';
+import { firstRecordDifference, lastValuesByKey, readCommittedVisibleRecords } from './commits.ts';
 import type { CommittedBatch, PlainRecord } from './commits.ts';
 import { decodeBatch } from './log-recorder.ts';
 import type { PartitionChecker } from './partition-checker.ts';
@@ -32,17 +35,17 @@ interface Watched {
   };
 }
 
-export interface ModelPartition extends PartitionBackup {
+export interface ExpectedPartitionBackup extends PartitionBackup {
   readonly topic: string;
   /** All batches that the partition committed below the backup's end offset. */
   readonly batches: readonly Uint8Array[];
 }
 
-export interface ModelRestorePoint {
+export interface ExpectedRestorePoint {
   readonly id: string;
   /** True if the restore point lists stale partitions, whose backups are older than the point itself. */
   readonly isPartial: boolean;
-  readonly partitions: readonly ModelPartition[];
+  readonly partitions: readonly ExpectedPartitionBackup[];
   /** The ids of the producers whose transaction was decided as a commit, but not yet completed. */
   readonly decided: ReadonlySet<number>;
   /** All batches that were committed before this time are in the restore point. */
@@ -54,15 +57,15 @@ type Roots = Map<string, ReadonlySet<string>>;
 
 export class ArchiveChecker {
   /** All restore points that the metadata has ever listed, by id. */
-  readonly points: Map<string, ModelRestorePoint> = new Map();
-  readonly store: SimulatedStore;
+  readonly points: Map<string, ExpectedRestorePoint> = new Map();
+  readonly store: SimulatedObjectStore;
   readonly #world: World;
   readonly #clusters = new Map<Watched, Roots>();
   readonly #pins: Roots = new Map();
   /** The topics that were erased from the backups, each as the id of the cluster's archive plus the topic id. */
   readonly #erased = new Set<string>();
 
-  constructor(world: World, store: SimulatedStore) {
+  constructor(world: World, store: SimulatedObjectStore) {
     this.#world = world;
     this.store = store;
     store.listeners.add((request) => this.#requested(request));
@@ -115,7 +118,7 @@ export class ArchiveChecker {
     return undefined;
   }
 
-  #requested({ host, operation, key }: StoreRequest): void {
+  #requested({ host, operation, key }: SimulatedObjectStoreRequest): void {
     if (operation === 'get' || operation === 'list') return;
     const own = [...this.#clusters.keys()].find(({ hosts }) => hosts.includes(host))?.image.archive
       ?.generation;
@@ -139,7 +142,7 @@ export class ArchiveChecker {
       for (const cluster of this.#clusters.keys()) this.#imageChanged(cluster, cluster.image);
     } else if (operation === 'delete') {
       const root = this.#rootOf(key);
-      const hasCopy = redactedCopies(this.store, originalObjectKey(key)).some(
+      const hasCopy = redactedArchiveCopies(this.store, originalObjectKey(key)).some(
         (copy) => copy !== key,
       );
       if (root !== undefined && !hasCopy)
@@ -168,13 +171,13 @@ export class ArchiveChecker {
     };
     for (const topic of storedTopics.values()) {
       for (const [partition, pointer] of pointers.get(topic.id) ?? []) {
-        const was = pointerOf(previous, topic.id, partition);
+        const was = archivePointerOf(previous, topic.id, partition);
         const known = rewindsOf(previous.storedTopics.get(topic.id), partition).length;
         const cuts = rewindsOf(topic, partition)
           .slice(known)
           .map(({ offset }) => offset);
         if (
-          hasRemotePart(was) &&
+          hasRemoteOnlyRecords(was) &&
           (pointer.startOffset < Math.min(was.startOffset, ...cuts) ||
             pointer.endOffset < Math.min(was.endOffset, ...cuts))
         )
@@ -234,7 +237,7 @@ export class ArchiveChecker {
     this.#world.count('archive: pointers checked');
   }
 
-  #checkPoint({ image, monitor }: Watched, { id, head }: PointChange): void {
+  #checkPoint({ image, monitor }: Watched, { id, head }: RestorePointChange): void {
     const walk = new ArchiveWalker(this.store);
     const stale = walk.head(head).point?.stalePartitions ?? [];
     let newest = { atMs: -Infinity, name: '' };
@@ -244,7 +247,7 @@ export class ArchiveChecker {
       if (last !== undefined && last.atMs > newest.atMs) newest = { ...last, name };
       if (next !== undefined && next.atMs < lacking.atMs) lacking = { ...next, name };
     };
-    const partitions = walk.partitions(walk.head(head)).map((backup): ModelPartition => {
+    const partitions = walk.partitions(walk.head(head)).map((backup): ExpectedPartitionBackup => {
       const commits = monitor.partitions.commits(backup, backup.leaderEpoch);
       const batches = below(commits, backup.endOffset);
       const name = partitionName(backup.topic, backup.partition);
@@ -309,8 +312,8 @@ function checkCopy(
   const expected = committed.filter((batch) => nextOffsetAt(batch) > startOffset);
   if (isCompacted) {
     const valuesOf = (batches: readonly Uint8Array[]): PlainRecord[] =>
-      lastValuesByKey(visibleRecords(batches, decided));
-    const found = firstDifference(valuesOf(stored), valuesOf(expected));
+      lastValuesByKey(readCommittedVisibleRecords(batches, decided));
+    const found = firstRecordDifference(valuesOf(stored), valuesOf(expected));
     if (found !== undefined) throw new Error(`wrong-upload: ${what} ${found}`);
     return;
   }
@@ -335,7 +338,7 @@ function committedLater(commits: readonly CommittedBatch[], end: number): Set<nu
   return producers;
 }
 
-function decidedIn(partitions: readonly ModelPartition[]): Set<number> {
+function decidedIn(partitions: readonly ExpectedPartitionBackup[]): Set<number> {
   const states = partitions
     .filter(({ topic }) => topic === TRANSACTIONS_TOPIC)
     .flatMap(({ topic, batches }) => batches.flatMap((batch) => decodeBatch(topic, batch).states));

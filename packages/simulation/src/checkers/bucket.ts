@@ -15,8 +15,8 @@ import type {
   PartitionBackup,
   PointHead,
 } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { SimulatedStore } from '../world/simulated-store.ts';
-import { batchesIn } from './replica-checker.ts';
+import type { SimulatedObjectStore } from '../world/simulated-store.ts';
+import { storedBatchesInFile } from './replica-checker.ts';
 
 /** The header of a restore point's main object has a format number and a CRC. */
 const HEAD_PREFIX_BYTES = 5;
@@ -25,7 +25,7 @@ type Uploads = Pick<PartitionBackup, 'manifest' | 'startOffset'> &
   Partial<Pick<PartitionBackup, 'tail'>>;
 
 /** Lists the copies of the object `key` that were written to erase a topic's records from it. */
-export const redactedCopies = (store: SimulatedStore, key: string): string[] =>
+export const redactedArchiveCopies = (store: SimulatedObjectStore, key: string): string[] =>
   key.includes('/tails/') ? store.keys(`${key.replace('/tails/', '/redacted/')}/`) : [];
 
 /** Maps the key of a derived object, such as an index or a redacted copy, to the key of its original. */
@@ -39,9 +39,9 @@ export const originalObjectKey = (key: string): string =>
 export class ArchiveWalker {
   /** The keys of all stored objects that were read or found to be referenced so far. */
   readonly keys: Set<string> = new Set();
-  readonly #store: SimulatedStore;
+  readonly #store: SimulatedObjectStore;
 
-  constructor(store: SimulatedStore) {
+  constructor(store: SimulatedObjectStore) {
     this.#store = store;
   }
 
@@ -65,7 +65,7 @@ export class ArchiveWalker {
 
   batches(uploads: Uploads): Uint8Array[] {
     return this.blocks(uploads).flatMap(({ extent, startOffset }) =>
-      batchesIn(this.#read(extent), '')
+      storedBatchesInFile(this.#read(extent), '')
         .map(({ bytes }) => bytes)
         .filter((batch) => nextOffsetAt(batch) > Math.max(startOffset, uploads.startOffset)),
     );
@@ -109,7 +109,8 @@ export class ArchiveWalker {
 
   #object(key: string): Uint8Array {
     const { objects } = this.#store;
-    const bytes = objects.get(key) ?? objects.get(redactedCopies(this.#store, key)[0] ?? key);
+    const bytes =
+      objects.get(key) ?? objects.get(redactedArchiveCopies(this.#store, key)[0] ?? key);
     if (bytes === undefined) throw new Error(`B3: ${key} is needed, but is not in the store`);
     this.keys.add(key);
     return bytes;

@@ -29,7 +29,7 @@ const decoded = new WeakMap<Uint8Array, readonly PlainRecord[]>();
 export const decodeLatin1 = (bytes: Uint8Array | null): string | null =>
   bytes && Buffer.from(bytes).toString('latin1');
 
-export function recordsIn(batch: Uint8Array): readonly PlainRecord[] {
+export function decodeRecordsOfBatch(batch: Uint8Array): readonly PlainRecord[] {
   const records =
     decoded.get(batch) ??
     decodeRecords(uncompressed(batch)).map(({ offset, timestamp, key, value }) => ({
@@ -43,7 +43,7 @@ export function recordsIn(batch: Uint8Array): readonly PlainRecord[] {
 }
 
 /** What a read_committed reader gets if the open transactions of the producers in `decided` commit, and the others abort. */
-export function visibleRecords(
+export function readCommittedVisibleRecords(
   batches: readonly Uint8Array[],
   decided: ReadonlySet<number> = new Set(),
 ): PlainRecord[] {
@@ -56,7 +56,7 @@ export function visibleRecords(
       committing[decodeControlBatch(batch)?.type === 'commit' ? 'add' : 'delete'](producerId);
     else if (!isTransactional || committing.has(producerId)) visible.push(batch);
   }
-  return visible.reverse().flatMap(recordsIn);
+  return visible.reverse().flatMap(decodeRecordsOfBatch);
 }
 
 /** What compaction must keep: the last record of each key, unless that is a tombstone. */
@@ -66,7 +66,7 @@ export const lastValuesByKey = (records: readonly PlainRecord[]): PlainRecord[] 
     .sort((one, other) => one.offset - other.offset);
 
 /** Describes the first difference, if there is one. */
-export function firstDifference(
+export function firstRecordDifference(
   found: readonly PlainRecord[],
   expected: readonly PlainRecord[],
 ): string | undefined {

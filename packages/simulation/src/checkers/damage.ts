@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
-export class DamageTracker {
+export class NodeDiskDamageTracker {
   /** The damaged nodes that run on an older copy of their disk. */
   readonly olderCopies: Set<number> = new Set();
   /** The ids of nodes whose files may be corrupt, as opposed to nodes that were wiped or only got I/O errors. */

@@ -4,7 +4,7 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
-import { BATCH_OVERHEAD, sizeInBytesAt } from '@relevo/record/batch-header';
+import { BATCH_OVERHEAD, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { verifyCrc } from '@relevo/record/validate';
 import type { DirectoryNode, GrowableBytes } from '../world/disk-image.ts';
@@ -26,7 +26,7 @@ export function durableDirectory(disk: SimulatedDisk, path: string): DirectoryNo
   return node?.kind === 'directory' ? node : undefined;
 }
 
-export function durableText(
+export function durableFileText(
   directory: DirectoryNode | undefined,
   name: string,
 ): string | undefined {
@@ -35,7 +35,7 @@ export function durableText(
 }
 
 /** Returns a directory's durable files, sorted by the number that `numberOf` reads from each name, if any. */
-export function numberedFiles(
+export function durableNumberedFiles(
   directory: DirectoryNode | undefined,
   numberOf: (name: string) => number | undefined,
 ): [number, GrowableBytes][] {
@@ -47,16 +47,16 @@ export function numberedFiles(
   return found.sort(([one], [other]) => one - other);
 }
 
-/** Returns a parser for `numberedFiles` that reads the offset from file names with this suffix. */
+/** Returns a parser for `durableNumberedFiles` that reads the offset from file names with this suffix. */
 export const offsetFileNameParser =
   (suffix: string) =>
   (name: string): number | undefined =>
     name.endsWith(suffix) ? Number.parseInt(name, 10) : undefined;
 
 /** The batches before the first one that is incomplete or has a wrong CRC. */
-export function* validBatches(bytes: Uint8Array): Generator<Uint8Array> {
+export function* leadingValidBatches(bytes: Uint8Array): Generator<Uint8Array> {
   for (let at = 0; at + BATCH_OVERHEAD <= bytes.length;) {
-    const size = sizeInBytesAt(bytes, at);
+    const size = batchSizeAt(bytes, at);
     if (size < BATCH_OVERHEAD || at + size > bytes.length) return;
     if (!verifyCrc(bytes, at, size, crc32c)) return;
     yield bytes.subarray(at, at + size);
@@ -72,7 +72,7 @@ export function readSegment(file: GrowableBytes): {
   const known = segments.get(file);
   const read = known?.rewrites === file.rewrites ? known : { batches: [], ...unread(file) };
   segments.set(file, read);
-  for (const batch of validBatches(file.view(read.position))) {
+  for (const batch of leadingValidBatches(file.view(read.position))) {
     read.batches.push(batch);
     read.position += batch.length;
   }
@@ -81,7 +81,7 @@ export function readSegment(file: GrowableBytes): {
 
 /** Parses the part of a data directory's write-ahead journal that would survive a power cut. */
 export function durableJournal(root: DirectoryNode): JournalReader {
-  const files = numberedFiles(root, journalNumber);
+  const files = durableNumberedFiles(root, journalNumber);
   const known = journals.get(root);
   // Reuse the earlier parse only if no file has changed, except for appends to the last one.
   const isContinuation = known?.read.every(

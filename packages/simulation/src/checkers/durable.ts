@@ -7,17 +7,17 @@
 import { defined } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
 import {
-  COMPACTION_FILE,
+  COMPACTION_CHECKPOINT_FILE,
   LOG_STARTS_FILE,
   LOG_SUFFIX,
-  METADATA_FILE,
+  PARTITION_METADATA_FILE,
   REWIND_FILE,
-  TRUNCATION_FILE,
+  TRUNCATION_CHECKPOINT_FILE,
   parsePartitionName,
 } from '@relevo/log/files/file-names';
 import { hashedDirectoryName } from '@relevo/log/files/partition-directory';
-import type { Entry } from '@relevo/log/journal/entries';
-import { endOf } from '@relevo/log/journal/journal-reader';
+import type { JournalEntry } from '@relevo/log/journal/entries';
+import { journalEntryEndPosition } from '@relevo/log/journal/journal-reader';
 import { baseOffsetAt, leaderEpochAt, nextOffsetAt } from '@relevo/record/batch-header';
 import { GrowableBytes } from '../world/disk-image.ts';
 import type { DirectoryNode } from '../world/disk-image.ts';
@@ -25,11 +25,11 @@ import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import {
   durableDirectory,
   durableJournal,
-  durableText,
-  numberedFiles,
+  durableFileText,
+  durableNumberedFiles,
   offsetFileNameParser,
   readSegment,
-  validBatches,
+  leadingValidBatches,
 } from './durable-files.ts';
 import { replicaDirectoryOf } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
@@ -55,7 +55,7 @@ interface Replay {
   readonly inputs: readonly unknown[];
   readonly batches: Uint8Array[];
   applied: number;
-  last: Entry | undefined;
+  last: JournalEntry | undefined;
   position: number;
 }
 
@@ -63,7 +63,7 @@ const NO_FILE = new GrowableBytes();
 /** Caches, for each list of batches, how many leading batches were found to have contiguous offsets. */
 const gapless = new WeakMap<readonly Uint8Array[], number>();
 const digestDirectories = new Map<string, string>();
-const replays = new WeakMap<GrowableBytes | readonly Entry[], Replay>();
+const replays = new WeakMap<GrowableBytes | readonly JournalEntry[], Replay>();
 
 /** Whether a restart would recover the batch with this header, unless retention or compaction has removed it. */
 export function isBatchDurable(
@@ -74,7 +74,7 @@ export function isBatchDurable(
   // An operator's truncation may be halfway through deleting this log's files. Then treat the log
   // as empty, which is acceptable only for batches that were deleted or tiered anyway.
   const directory = durableDirectory(disk, replicaDirectoryOf(dataDir, name));
-  if (durableText(directory, REWIND_FILE)?.includes('emptying') === true)
+  if (durableFileText(directory, REWIND_FILE)?.includes('emptying') === true)
     return baseOffsetAt(header) < deletedEnd;
   const log = durablePartition(disk, dataDir, name);
   if (log?.topicId !== topicId) return false;
@@ -96,12 +96,14 @@ export const durableEndOffset = (disk: SimulatedDisk, dataDir: string, name: str
 export function durableLog(
   directory: DirectoryNode | undefined,
   logStart: number,
-  entries: readonly Entry[] = [],
+  entries: readonly JournalEntry[] = [],
 ): DurableLog {
-  const segments = numberedFiles(directory, offsetFileNameParser(LOG_SUFFIX)).filter(
+  const segments = durableNumberedFiles(directory, offsetFileNameParser(LOG_SUFFIX)).filter(
     (_, at, all) => (all[at + 1]?.[0] ?? Infinity) > logStart,
   );
-  const gaps = /gaps below (\d+)/.exec(durableText(directory, COMPACTION_FILE) ?? '');
+  const gaps = /gaps below (\d+)/.exec(
+    durableFileText(directory, COMPACTION_CHECKPOINT_FILE) ?? '',
+  );
   return joined(segments, entries, Number(gaps?.[1] ?? 0));
 }
 
@@ -125,22 +127,24 @@ function durablePartition(
     const { topicId, entries } = journaled;
     return { topicId, ...joined([[0, NO_FILE]], entries, 0) };
   }
-  const topicId = /topic_id: (\S{22})/.exec(durableText(directory, METADATA_FILE) ?? '')?.[1];
+  const topicId = /topic_id: (\S{22})/.exec(
+    durableFileText(directory, PARTITION_METADATA_FILE) ?? '',
+  )?.[1];
   if (topicId === undefined) return undefined;
   const entries =
     journaled?.topicId === topicId && !journaled.isJournalBacked ? journaled.entries : [];
-  const stated = durableText(root, LOG_STARTS_FILE)?.split(`\n${topic} ${partition} `)[1];
+  const stated = durableFileText(root, LOG_STARTS_FILE)?.split(`\n${topic} ${partition} `)[1];
   const logStart = /^\d+(?=\n)/.exec(stated ?? '')?.[0];
   const log = durableLog(directory, Number(logStart ?? 0), entries);
   // If the first segment starts above the saved log start offset, earlier segments were lost.
   const lacksSegments =
-    log.start > Number(logStart ?? Infinity) && !directory.durable.has(TRUNCATION_FILE);
+    log.start > Number(logStart ?? Infinity) && !directory.durable.has(TRUNCATION_CHECKPOINT_FILE);
   return lacksSegments ? undefined : { topicId, ...log };
 }
 
 function joined(
   segments: readonly (readonly [base: number, file: GrowableBytes])[],
-  entries: readonly Entry[],
+  entries: readonly JournalEntry[],
   compactedBelow: number,
 ): DurableLog {
   const start = segments[0]?.[0] ?? 0;
@@ -173,7 +177,7 @@ function joined(
 function replayed(
   base: number,
   file: GrowableBytes,
-  entries: readonly Entry[],
+  entries: readonly JournalEntry[],
 ): readonly Uint8Array[] {
   const { batches, position } = readSegment(file);
   if (entries.length === 0) return batches;
@@ -187,14 +191,17 @@ function replayed(
     replay = { inputs, batches: [...batches], position, applied: 0, last: undefined };
     replays.set(key, replay);
   }
-  const isOwn = ({ segment }: Entry): boolean => (segment ?? 0) === base;
+  const isOwn = ({ segment }: JournalEntry): boolean => (segment ?? 0) === base;
   for (const entry of entries.slice(replay.applied)) {
     // Replay the entry unless the file has its bytes. Compare them all: the CRC omits the base
     // offset.
-    if (isOwn(entry) && !bytesEqual(file.view(entry.position, endOf(entry)), entry.records)) {
+    if (
+      isOwn(entry) &&
+      !bytesEqual(file.view(entry.position, journalEntryEndPosition(entry)), entry.records)
+    ) {
       if (entry.position !== replay.position || position < file.size)
         return filledIn(file, entries.filter(isOwn));
-      for (const batch of validBatches(entry.records)) {
+      for (const batch of leadingValidBatches(entry.records)) {
         replay.batches.push(batch);
         replay.position += batch.length;
       }
@@ -206,7 +213,7 @@ function replayed(
 }
 
 /** Replays journal entries onto a copy of a segment, for the rare case that they do not simply append to it. */
-function filledIn(file: GrowableBytes, entries: readonly Entry[]): Uint8Array[] {
+function filledIn(file: GrowableBytes, entries: readonly JournalEntry[]): Uint8Array[] {
   const copy = new GrowableBytes();
   copy.copyFrom(file);
   for (const { position, records } of entries) {
@@ -214,5 +221,5 @@ function filledIn(file: GrowableBytes, entries: readonly Entry[]): Uint8Array[] 
     if (present.every((byte, at) => byte === 0 || byte === records[at]))
       copy.write(records, position);
   }
-  return [...validBatches(copy.view())];
+  return [...leadingValidBatches(copy.view())];
 }

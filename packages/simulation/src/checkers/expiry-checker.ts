@@ -8,7 +8,7 @@
 /** How far the cluster's time may be from the true time. */
 export const CLOCK_TOLERANCE_MS = 1_000;
 
-/** For each kind, how long after its time a thing may still be there, with the settings of `AgingWorkload`. */
+/** For each kind, how long after its time a thing may still be there, with the settings of `DataExpiryWorkload`. */
 const DELAYS_MS = {
   record: 10_000,
   /** Its lifetime begins at its first compaction, and again at a restart. */
@@ -21,21 +21,21 @@ const DELAYS_MS = {
   tick: 10_000,
 };
 
-export type ExpiringKind = keyof typeof DELAYS_MS;
+export type ExpiringItemKind = keyof typeof DELAYS_MS;
 
 /** These kinds run when they are due. All others are deleted. */
-const RUNNING: ReadonlySet<ExpiringKind> = new Set(['delayed job', 'back-off', 'tick']);
+const RUNNING: ReadonlySet<ExpiringItemKind> = new Set(['delayed job', 'back-off', 'tick']);
 
 /** `going`: some replicas have deleted it. */
-export type Presence = 'kept' | 'going' | 'gone';
+export type ExpiringItemPresence = 'kept' | 'going' | 'gone';
 
 export interface ExpiringItem {
-  readonly kind: ExpiringKind;
+  readonly kind: ExpiringItemKind;
   readonly name: string;
   /** It becomes due between these true times, because the call that made it took a while. */
   readonly earliestMs: number;
   readonly latestMs: number;
-  readonly presence: () => Presence;
+  readonly presence: () => ExpiringItemPresence;
 }
 
 export interface ExpiryPause {

@@ -20,7 +20,7 @@ export interface SentRecord {
   reason: string;
 }
 
-export interface ReadRecord {
+export interface RecordSeenByConsumer {
   readonly partition: number;
   readonly offset: number;
   readonly value: string;
@@ -64,7 +64,7 @@ export interface Anomaly {
 export class ClientHistory {
   readonly #sent: Map<string, SentRecord> = new Map();
   readonly #sequences: Map<string, number> = new Map();
-  readonly #reads: Map<string, ReadRecord[]> = new Map();
+  readonly #reads: Map<string, RecordSeenByConsumer[]> = new Map();
   readonly #gaps: Map<string, OffsetGap[]> = new Map();
 
   /** Call this when sending, before the outcome is known. */
@@ -87,7 +87,7 @@ export class ClientHistory {
     return sent;
   }
 
-  read(consumer: string, read: ReadRecord): void {
+  read(consumer: string, read: RecordSeenByConsumer): void {
     const reads = this.#reads.get(consumer);
     if (reads === undefined) this.#reads.set(consumer, [read]);
     else reads.push(read);
@@ -110,7 +110,7 @@ export class ClientHistory {
     return this.sent.filter((sent) => sent.outcome === outcome).length;
   }
 
-  readsOf(consumer: string): readonly ReadRecord[] {
+  readsOf(consumer: string): readonly RecordSeenByConsumer[] {
     return this.#reads.get(consumer) ?? [];
   }
 
@@ -143,9 +143,9 @@ export class ClientHistory {
   }
 
   /** Compares the reads of all consumers with each other and with the sends. */
-  #checkReads(found: Found): Map<string, ReadRecord> {
+  #checkReads(found: Found): Map<string, RecordSeenByConsumer> {
     const byOffset = new Map<string, string>();
-    const byValue = new Map<string, ReadRecord>();
+    const byValue = new Map<string, RecordSeenByConsumer>();
     for (const [consumer, reads] of this.#reads) {
       for (const read of reads) {
         const place = `${read.partition}@${read.offset}`;
@@ -172,7 +172,7 @@ export class ClientHistory {
     return byValue;
   }
 
-  #checkRead(read: ReadRecord, consumer: string, found: Found): void {
+  #checkRead(read: RecordSeenByConsumer, consumer: string, found: Found): void {
     const sent = this.#sent.get(read.value);
     const where = `read at ${read.partition}@${read.offset} by ${consumer}`;
     if (sent === undefined) found('phantom', `"${read.value}" ${where}`);
@@ -218,7 +218,7 @@ export class ClientHistory {
     }
   }
 
-  #checkOrder(values: ReadonlyMap<string, ReadRecord>, found: Found): void {
+  #checkOrder(values: ReadonlyMap<string, RecordSeenByConsumer>, found: Found): void {
     const last = new Map<string, { sent: SentRecord; offset: number }>();
     for (const sent of this.#sent.values()) {
       const read = values.get(sent.value);

@@ -3,11 +3,14 @@ import { partitionName } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
-import { regressionsOf, violationsOf } from '@relevo/controller/metadata/invariants';
+import {
+  metadataRegressionsOf,
+  metadataViolationsOf,
+} from '@relevo/controller/metadata/invariants';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 
-export class ImageChecker {
+export class MetadataImageChecker {
   /** The newest cluster metadata that any node has applied. */
   newest: ClusterImage = EMPTY_IMAGE;
   readonly #hashes = new Map<number, string>();
@@ -34,7 +37,7 @@ export class ImageChecker {
     const before = this.newest;
     if (index <= before.index) return;
     this.newest = image;
-    for (const text of [...violationsOf(image), ...regressionsOf(before, image)])
+    for (const text of [...metadataViolationsOf(image), ...metadataRegressionsOf(before, image)])
       yield `K6: ${text}`;
     for (const { id, epoch, incarnationId } of image.brokers.values()) {
       const was = before.brokers.get(id);

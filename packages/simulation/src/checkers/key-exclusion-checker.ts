@@ -15,7 +15,7 @@ export interface HandlerCall {
   readonly signal: AbortSignal;
 }
 
-export class KeyExclusionChecker {
+export class KeyMutualExclusionChecker {
   /** For each process whose event loop is blocked again and again, the length of one block. */
   readonly blockMs: Map<string, number> = new Map();
   readonly #nowMs: () => number;

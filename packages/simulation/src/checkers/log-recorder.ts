@@ -6,13 +6,13 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  recordType,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  coordinatorRecordType,
 } from '@relevo/kafka-protocol/coordinator-record';
 import { transactionLogRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import { parentOf } from '@relevo/log/files/checkpoint-file';
-import { scanEntries } from '@relevo/log/journal/entries';
+import { parentDirectoryOf } from '@relevo/log/files/checkpoint-file';
+import { scanJournalEntries } from '@relevo/log/journal/entries';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/record/crc32c';
@@ -21,8 +21,8 @@ import type { RecordView } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { pathSegments } from '../world/disk-paths.ts';
 import type { World } from '../world/world.ts';
-import type { Batch, CoordinatorState, BatchTimes } from './logged.ts';
-import { logBatches } from './replica-checker.ts';
+import type { Batch, LoggedTransactionState, BatchLifecycleTimes } from './logged.ts';
+import { tieredAndLocalBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
 /** Matches a segment's path and captures the partition name. A new directory may have a temporary suffix. */
@@ -45,7 +45,7 @@ const DEAD = {
   updatedMs: -1,
 };
 
-interface DecodedState extends CoordinatorState {
+interface DecodedState extends LoggedTransactionState {
   /** The `transaction.version` that this transaction state was written with. */
   readonly version: number;
   /** When the state was last updated, by the coordinator's wall clock. */
@@ -58,13 +58,13 @@ interface DecodedBatch extends Batch {
   readonly coordinatorEpoch: number;
 }
 
-export interface AppendedBatches extends DecodedBatch, BatchTimes {
+export interface AppendedBatches extends DecodedBatch, BatchLifecycleTimes {
   readonly partition: string;
   readonly leader: number;
   readonly bytes: Uint8Array;
 }
 
-export class LogRecorder {
+export class PartitionAppendRecorder {
   /** Called when a leader has written a batch. */
   readonly listeners: Set<(batch: AppendedBatches) => void> = new Set();
   readonly #world: World;
@@ -100,7 +100,9 @@ export class LogRecorder {
 
   /** Returns a replica's batches as they were first written, including those that compaction has removed. */
   logOf(replica: ReplicaOnDisk, partition: string): AppendedBatches[] {
-    const headers = logBatches(replica, partition).map(({ bytes }) => readBatchHeader(bytes, 0));
+    const headers = tieredAndLocalBatches(replica, partition).map(({ bytes }) =>
+      readBatchHeader(bytes, 0),
+    );
     const ends = new Map<number, number>(
       headers.map((each) => [each.partitionLeaderEpoch, each.nextOffset]),
     );
@@ -156,7 +158,7 @@ export function watchAppends(
     const partition = SEGMENT.exec(path)?.[1];
     if (partition !== undefined) listener(partition, bytes);
     if (!JOURNAL.test(path)) return;
-    scanEntries(bytes, crc32c, {
+    scanJournalEntries(bytes, crc32c, {
       entry: ({ name }, { kind, records }) => {
         if (kind === 'journalBacked') listener(name, records);
       },
@@ -166,14 +168,14 @@ export function watchAppends(
 }
 
 /** Calls `listener` at each fsync after which some entries of the write-ahead journal are gone for good. */
-export function watchJournalReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
+export function watchJournalEntryReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
   /** For each path with a pending removal of journal entries: a function that tells if the removal is durable. */
   const awaited = new Map<string, () => boolean>();
   disk.writeListeners.add((path, bytes) => {
     const file = JOURNAL.test(path) ? disk.lookup(path) : undefined;
     if (file?.kind !== 'file') return;
     const { size } = file.visible;
-    scanEntries(bytes, crc32c, {
+    scanJournalEntries(bytes, crc32c, {
       entry: (_, { kind }) => {
         if (kind === 'release') awaited.set(path, () => file.durable.size >= size);
       },
@@ -182,7 +184,10 @@ export function watchJournalReleases(disk: ReplicaOnDisk['disk'], listener: () =
   });
   disk.operationListeners.add((operation, path) => {
     if (operation === 'remove' && JOURNAL.test(path))
-      awaited.set(parentOf(path), () => disk.image.durable(pathSegments(path)) === undefined);
+      awaited.set(
+        parentDirectoryOf(path),
+        () => disk.image.durable(pathSegments(path)) === undefined,
+      );
     if (operation !== 'datasync' && operation !== 'syncDirectory') return;
     // Call the listener at each fsync until the removal of the journal entries is durable.
     if (awaited.get(path)?.() === false) listener();
@@ -191,8 +196,8 @@ export function watchJournalReleases(disk: ReplicaOnDisk['disk'], listener: () =
 }
 
 /** Decodes the batches that a replica stores now, without the markers that compaction has emptied. */
-export function storedLog(replica: ReplicaOnDisk, partition: string): Batch[] {
-  const stored = logBatches(replica, partition);
+export function storedReplicaBatches(replica: ReplicaOnDisk, partition: string): Batch[] {
+  const stored = tieredAndLocalBatches(replica, partition);
   const files = [...new Set(stored.map(({ file }) => file))];
   return stored.flatMap(({ bytes, file, baseOffset }) => {
     // A newly compacted file overlaps the old segments until they are deleted. Prefer the old
@@ -230,10 +235,10 @@ export function decodeBatch(partition: string, bytes: Uint8Array): DecodedBatch 
 }
 
 function decodeState({ key, value }: RecordView): DecodedState[] {
-  if (key === null || recordType(key) !== transactionLogRecord.type) return [];
-  const { transactionalId } = decodeRecordKey(transactionLogRecord, key);
+  if (key === null || coordinatorRecordType(key) !== transactionLogRecord.type) return [];
+  const { transactionalId } = decodeCoordinatorRecordKey(transactionLogRecord, key);
   if (value === null) return [{ transactionalId, ...DEAD }];
-  const logged = decodeRecordValue(transactionLogRecord, value);
+  const logged = decodeCoordinatorRecordValue(transactionLogRecord, value);
   const { producerId, producerEpoch, transactionStatus, transactionPartitions } = logged;
   const partitions = (transactionPartitions ?? []).flatMap(({ topic, partitionIds }) =>
     partitionIds.map((number) => partitionName(topic, number)),

@@ -21,19 +21,19 @@ export interface Batch {
   /** The batch's records. In internal topics, their keys and values are left empty. */
   readonly records: readonly LoggedRecord[];
   /** The transaction states in this batch. Only batches of `__transaction_state` have any. */
-  readonly states: readonly CoordinatorState[];
+  readonly states: readonly LoggedTransactionState[];
 }
 
-export interface BatchTimes {
+export interface BatchLifecycleTimes {
   /** When the leader wrote the batch to its disk. */
   readonly writtenMs: number;
   /** When a second broker wrote the batch to its disk. */
   replicatedMs: number;
 }
 
-export interface LoggedBatch extends Batch, BatchTimes {}
+export interface LoggedBatch extends Batch, BatchLifecycleTimes {}
 
-export interface CoordinatorState {
+export interface LoggedTransactionState {
   readonly transactionalId: string;
   /** Kafka's name of the transaction state, such as `Ongoing`. `Dead` means that the transactional id has expired. */
   readonly state: string;
@@ -70,14 +70,14 @@ export function transactionSpansOf<Of extends Batch>(log: readonly Of[]): Transa
   return spans;
 }
 
-export const recordsOf = ({ batches }: TransactionSpan<Batch>): LoggedRecord[] =>
+export const recordsOfTransactionSpan = ({ batches }: TransactionSpan<Batch>): LoggedRecord[] =>
   batches.flatMap(({ records }) => records);
 
 /** What a read_committed reader must get, in order. */
 export const committedRecords = (log: readonly Batch[]): LoggedRecord[] =>
   transactionSpansOf(log)
     .filter(({ end }) => end?.marker === 'commit')
-    .flatMap(recordsOf)
+    .flatMap(recordsOfTransactionSpan)
     .sort((one, other) => one.offset - other.offset);
 
 /** Returns the last record of each key, which is what compaction must keep. */

@@ -9,7 +9,7 @@
 import type { SendOutcome } from './history.ts';
 import type { UncleanElection } from './partition-checker.ts';
 
-export interface LossySend {
+export interface LossTolerantSend {
   readonly value: string;
   /** The producer's `acks` setting, where `leader` means acks=1. Only the producer with `all` is idempotent. */
   readonly acks: 'all' | 'leader';
@@ -17,9 +17,9 @@ export interface LossySend {
   receipt?: { readonly offset: number; readonly leaderEpoch: number };
 }
 
-export interface LossEvidence {
+export interface RecordLossEvidence {
   /** All sends of the workload, in the order in which they were made. */
-  readonly sends: readonly LossySend[];
+  readonly sends: readonly LossTolerantSend[];
   /** The partition's records at the end of the run, indexed by offset. */
   readonly log: readonly { readonly value: string; readonly leaderEpoch: number }[];
   readonly leaderEpoch: number;
@@ -28,7 +28,7 @@ export interface LossEvidence {
   readonly truncations: number;
 }
 
-export function* checkLosses(evidence: LossEvidence): Generator<string> {
+export function* checkRecordLosses(evidence: RecordLossEvidence): Generator<string> {
   const { sends, log, uncleanElections, truncations } = evidence;
   if (truncations > 0 && uncleanElections.length === 0)
     yield 'dirty-read: a consumer has read records that were lost without an unclean election';
@@ -57,7 +57,7 @@ function* checkReceipts({
   log,
   leaderEpoch: lastEpoch,
   uncleanElections,
-}: LossEvidence): Generator<string> {
+}: RecordLossEvidence): Generator<string> {
   const latest = { all: -1, leader: -1 };
   for (const { value, acks, receipt } of sends) {
     if (receipt === undefined || receipt.offset < 0) continue;
@@ -71,12 +71,13 @@ function* checkReceipts({
       continue;
     }
     const mayBeLost =
-      isLostUncleanly(uncleanElections, receipt) || (acks === 'leader' && leaderEpoch < lastEpoch);
+      isLostInUncleanElection(uncleanElections, receipt) ||
+      (acks === 'leader' && leaderEpoch < lastEpoch);
     if (!mayBeLost) yield `lost-write: ${what}, with acks=${acks}`;
   }
 }
 
-export const isLostUncleanly = (
+export const isLostInUncleanElection = (
   elections: readonly UncleanElection[],
-  { offset, leaderEpoch }: NonNullable<LossySend['receipt']>,
+  { offset, leaderEpoch }: NonNullable<LossTolerantSend['receipt']>,
 ): boolean => elections.some((each) => leaderEpoch < each.leaderEpoch && offset >= each.keptEnd);

@@ -2,12 +2,12 @@
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import { withJournal } from '@relevo/log/tools/journal-view';
+import { overlayJournalOnDisk } from '@relevo/log/tools/journal-view';
 import { formatPartitionState } from './metadata-watcher.ts';
 import { replicaDirectoryOf } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
-export function* checkMoves(
+export function* checkPartitionMoves(
   before: ClusterImage,
   after: ClusterImage,
   count: (what: string) => void,
@@ -47,7 +47,7 @@ export function leftoverReplicaLogs(
   image: ClusterImage,
   { broker, disk, dataDir }: ReplicaOnDisk,
 ): string[] {
-  const view = withJournal(disk.port(), dataDir).disk;
+  const view = overlayJournalOnDisk(disk.port(), dataDir).disk;
   return [...image.storedTopics.values()].flatMap(({ storageName: topic, partitions }) =>
     partitions.flatMap(({ replicas }, number) => {
       if (replicas.some((replica) => replica === broker)) return [];

@@ -7,14 +7,14 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { brokerId, partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
-import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
+import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { replicationFactorOf } from '@relevo/controller/moves/moves';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
 import { rewindsOf } from '@relevo/controller/mirrors/rewinds';
 import type { PartitionRewind } from '@relevo/controller/mirrors/rewinds';
-import { fillerUpTo } from '@relevo/log/partition/log-rewind';
+import { shortenGapFillerBatch } from '@relevo/log/partition/log-rewind';
 import { minInSync, topicSettings } from '@relevo/controller/settings/topic-config';
 import {
   BATCH_OVERHEAD,
@@ -32,15 +32,15 @@ import type {
   PartitionIo,
 } from '@relevo/replicas/partition-io';
 import type { CommittedBatch } from './commits.ts';
-import type { DamageTracker } from './damage.ts';
+import type { NodeDiskDamageTracker } from './damage.ts';
 import { isBatchDurable } from './durable.ts';
 import { storedBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
-import { SequenceChecker } from './sequences.ts';
+import { ProducerSequenceChecker } from './sequences.ts';
 
 interface PartitionCheckerDeps {
   readonly replicas: readonly ReplicaOnDisk[];
-  readonly damage: DamageTracker;
+  readonly damage: NodeDiskDamageTracker;
   readonly nowMs: () => number;
   readonly image: () => ClusterImage;
   readonly report: (anomalies: Iterable<string>) => void;
@@ -51,7 +51,7 @@ interface PartitionCheckerDeps {
 interface Ledger extends PartitionAddress {
   readonly topicId: HostedPartition['topicId'];
   readonly name: string;
-  sequences: SequenceChecker;
+  sequences: ProducerSequenceChecker;
   /** For each leader epoch, the broker process that has committed records as its leader. */
   readonly leaders: Map<number, PartitionIo>;
   /** The lowest replication factor in each leader epoch. The leader may not have heard that it was raised. */
@@ -197,8 +197,8 @@ export class PartitionChecker {
       for (const [number, state] of topic.partitions.entries()) {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
         // Reset the sequence checks: a mirrored topic drops its producer state when it is promoted.
-        if (readOnlyTopic(this.#deps.image(), topic.id))
-          ledger.sequences = new SequenceChecker({ mayStartLate: true });
+        if (unpromotedMirrorTopic(this.#deps.image(), topic.id))
+          ledger.sequences = new ProducerSequenceChecker({ mayStartLate: true });
         for (const rewind of rewindsOf(topic, number))
           if (rewind.afterEpoch > ledger.rewoundEpoch) this.#rewound(ledger, rewind);
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
@@ -245,22 +245,22 @@ export class PartitionChecker {
   }
 
   #rewound(ledger: Ledger, { offset, afterEpoch }: PartitionRewind): void {
-    const pointer = pointerOf(this.#deps.image(), ledger.topicId, ledger.partition);
-    if (hasRemotePart(pointer)) noteDeleted(ledger, pointer.endOffset);
+    const pointer = archivePointerOf(this.#deps.image(), ledger.topicId, ledger.partition);
+    if (hasRemoteOnlyRecords(pointer)) noteDeleted(ledger, pointer.endOffset);
     for (const io of this.#brokers.values())
       noteDeleted(ledger, io.ledForMarkers(ledger)?.logStartOffset);
     ledger.rewoundEpoch = afterEpoch;
     ledger.formerCommits.set(afterEpoch + 1, ledger.commits);
     const kept = ledger.commits.filter(({ batch }) => nextOffsetAt(batch) <= offset);
     const next = ledger.commits[kept.length];
-    const filler = next && fillerUpTo(next.batch, offset, crc32c);
+    const filler = next && shortenGapFillerBatch(next.batch, offset, crc32c);
     if (filler) kept.push({ ...next, batch: filler, isShortened: true });
     this.#keepOnly(ledger, kept);
   }
 
   #isTiered({ topicId, partition }: Ledger, header: Uint8Array): boolean {
-    const pointer = pointerOf(this.#deps.image(), topicId, partition);
-    return hasRemotePart(pointer) && nextOffsetAt(header) <= pointer.endOffset;
+    const pointer = archivePointerOf(this.#deps.image(), topicId, partition);
+    return hasRemoteOnlyRecords(pointer) && nextOffsetAt(header) <= pointer.endOffset;
   }
 
   /** Records an unclean election in which only the first `kept` committed batches have survived. */
@@ -274,7 +274,7 @@ export class PartitionChecker {
     Object.assign(ledger, {
       end: 0,
       commits: [],
-      sequences: new SequenceChecker({ mayStartLate: true }),
+      sequences: new ProducerSequenceChecker({ mayStartLate: true }),
     });
     this.#deps.report(commits.flatMap((commit) => [...this.#append(ledger, commit)]));
   }
@@ -408,7 +408,7 @@ export class PartitionChecker {
     const last = ledger.commits.at(-1)?.batch;
     if (last !== undefined && partitionLeaderEpoch < leaderEpochAt(last))
       yield `L1: the leader epoch falls at ${place}`;
-    const isCopied = readOnlyTopic(this.#deps.image(), ledger.topicId) !== undefined;
+    const isCopied = unpromotedMirrorTopic(this.#deps.image(), ledger.topicId) !== undefined;
     const needsId = producerId >= 0 && !isCopied && !this.#inherited.has(place);
     if (needsId && !isProducerIdIssued(this.#deps.image(), producerId))
       yield `I0: ${place} has the producer id ${producerId}, which nobody was given`;
@@ -448,7 +448,7 @@ export class PartitionChecker {
       topicId,
       partition,
       name: partitionName(topic, partition),
-      sequences: new SequenceChecker({ mayStartLate: true }),
+      sequences: new ProducerSequenceChecker({ mayStartLate: true }),
       leaders: new Map(),
       factors: new Map(),
       end: 0,

@@ -16,16 +16,17 @@ interface Brokers {
 }
 
 /** Returns the replicas that have an open log on this broker. Empty if the broker is not running. */
-export function replicasOn(cluster: Brokers, id: number): Partition[] {
+export function openReplicasOnBroker(cluster: Brokers, id: number): Partition[] {
   const partitions = cluster.serves(id) ? cluster.parts(id)?.partitions : undefined;
   if (!(partitions instanceof PartitionManager)) return [];
   return [...partitions.replicas.values()].filter(({ isOpen }) => isOpen);
 }
 
-export const hasClosedFiles = ({ isAwake, log }: Partition): boolean => !isAwake && log.needsCheck;
+export const isIdleWithClosedFiles = ({ isAwake, log }: Partition): boolean =>
+  !isAwake && log.needsCheck;
 
 /** Counts for the coverage report how often replicas go idle, wake up, and close or recheck their files. */
-export async function countQuiescence(cluster: Brokers): Promise<never> {
+export async function countIdleReplicaEvents(cluster: Brokers): Promise<never> {
   const { world } = cluster;
   const [quiet, closed] = [new WeakSet<Partition>(), new WeakSet<Partition>()];
   const hasChanged = (set: WeakSet<Partition>, one: Partition, isIn: boolean): boolean => {
@@ -34,7 +35,7 @@ export async function countQuiescence(cluster: Brokers): Promise<never> {
     return wasIn !== isIn;
   };
   for (;;) {
-    for (const one of cluster.ids.flatMap((id) => replicasOn(cluster, id))) {
+    for (const one of cluster.ids.flatMap((id) => openReplicasOnBroker(cluster, id))) {
       if (hasChanged(quiet, one, !one.isAwake))
         world.count(one.isAwake ? 'quiet: woke' : 'quiet: fell quiet');
       if (hasChanged(closed, one, one.log.needsCheck))
@@ -64,7 +65,7 @@ export async function expectDamageDetected(
     return follows ? 'subscribes to' : undefined;
   };
   const look = (): void => {
-    const isThere = replicasOn(cluster, id).includes(replica);
+    const isThere = openReplicasOnBroker(cluster, id).includes(replica);
     if (!isThere || replica.localLogStartOffset > localLogStartOffset)
       world.logListeners.delete(listener);
     else if (misstep() !== undefined)

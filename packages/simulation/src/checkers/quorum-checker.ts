@@ -2,15 +2,19 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
-import { QUORUM_STATE_FILE, decodeCheckpointFile, isReadable } from '@relevo/quorum/quorum-files';
+import {
+  QUORUM_STATE_FILE,
+  decodeRaftSnapshotFile,
+  isQuorumFileReadable,
+} from '@relevo/quorum/quorum-files';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import type { ReplicaOnDisk } from './replica-checker.ts';
-import type { DamageTracker } from './damage.ts';
+import type { NodeDiskDamageTracker } from './damage.ts';
 import {
   durableDirectory,
-  durableText,
-  numberedFiles,
+  durableFileText,
+  durableNumberedFiles,
   offsetFileNameParser,
 } from './durable-files.ts';
 import { durableLog } from './durable.ts';
@@ -33,7 +37,7 @@ export class QuorumChecker {
   latest: { readonly term: number; readonly leader: number } = { term: 0, leader: 0 };
   /** The disk of each node, indexed by node id. */
   readonly #disks: readonly ReplicaOnDisk[];
-  readonly #damage: DamageTracker;
+  readonly #damage: NodeDiskDamageTracker;
   /** The id of the leader of each term. */
   readonly #leaders = new Map<number, number>();
   /** Each node's latest view of the quorum. It is forgotten when the node restarts. */
@@ -44,7 +48,7 @@ export class QuorumChecker {
   readonly #votersByTerm = new Map<string, readonly number[]>();
   #committed: Committed = { index: 0, voters: [], formerVoters: [] };
 
-  constructor(disks: readonly ReplicaOnDisk[], damage: DamageTracker) {
+  constructor(disks: readonly ReplicaOnDisk[], damage: NodeDiskDamageTracker) {
     this.#disks = disks;
     this.#damage = damage;
   }
@@ -159,7 +163,7 @@ export class QuorumChecker {
 const votersOf = ({ voters }: QuorumView): number[] => voters.map(({ id }) => id);
 
 function storedVote({ disk, dataDir }: ReplicaOnDisk): StoredVote {
-  const text = durableText(
+  const text = durableFileText(
     durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`),
     QUORUM_STATE_FILE,
   );
@@ -174,9 +178,9 @@ function storedEntry(
 ): Uint8Array | 'snapshot' | undefined {
   const directory = durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`);
   const [covered = 0, snapshot] =
-    numberedFiles(directory, offsetFileNameParser('.checkpoint')).at(-1) ?? [];
+    durableNumberedFiles(directory, offsetFileNameParser('.checkpoint')).at(-1) ?? [];
   // If the snapshot is corrupt, the voter could not restart, so none of its entries count.
-  if (snapshot && !isReadable(() => decodeCheckpointFile(snapshot.view(), crc32c)))
+  if (snapshot && !isQuorumFileReadable(() => decodeRaftSnapshotFile(snapshot.view(), crc32c)))
     return undefined;
   if (covered >= index) return 'snapshot';
   const { start, batches } = durableLog(directory, covered + 1);

@@ -5,7 +5,7 @@ import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { World } from '../world/world.ts';
-import type { DamageTracker } from './damage.ts';
+import type { NodeDiskDamageTracker } from './damage.ts';
 import type { PartitionChecker } from './partition-checker.ts';
 
 const PREFERRED = 'leader.preferred.racks';
@@ -14,7 +14,7 @@ interface Cluster {
   readonly world: World;
   readonly ids: readonly number[];
   readonly image: ClusterImage;
-  readonly damage: DamageTracker;
+  readonly damage: NodeDiskDamageTracker;
   readonly monitor: {
     readonly partitions: PartitionChecker;
     readonly imageListeners: Set<(id: number, image: ClusterImage) => void>;

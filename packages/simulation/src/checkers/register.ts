@@ -9,7 +9,7 @@ interface Change<Value> {
   readonly value: Value;
 }
 
-export class RegisterModel<Value> {
+export class LinearizableRegisterModel<Value> {
   /** All changes of the register, in order. The writer makes one at a time. */
   readonly #changes: Change<Value>[];
 

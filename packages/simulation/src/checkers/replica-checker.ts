@@ -4,10 +4,10 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '@relevo/log/files/file-names';
 import { partitionDirectory } from '@relevo/log/files/partition-directory';
-import type { Entry } from '@relevo/log/journal/entries';
+import type { JournalEntry } from '@relevo/log/journal/entries';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/record/crc32c';
-import type { TreeNode } from '../world/disk-image.ts';
+import type { FileSystemNode } from '../world/disk-image.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
 const BATCH_LENGTH_AT = 8;
@@ -28,7 +28,7 @@ interface StoredBatch {
 export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
   const directory = replicaDirectoryOf(dataDir, name);
   const isJournalBacked = disk.lookup(directory) === undefined;
-  const isOnlyCopy = ({ segment, position }: Entry): boolean => {
+  const isOnlyCopy = ({ segment, position }: JournalEntry): boolean => {
     if (segment === undefined) return isJournalBacked;
     const file = disk.lookup(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`);
     return file?.kind === 'file' && position >= file.visible.size;
@@ -39,7 +39,7 @@ export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string
   )) {
     const file = offsetFileName(segment ?? 0, LOG_SUFFIX);
     // Skip journal entries of earlier segments: they are leftovers from before a truncation.
-    if (file >= (stored.at(-1)?.file ?? '')) stored.push(...batchesIn(records, file));
+    if (file >= (stored.at(-1)?.file ?? '')) stored.push(...storedBatchesInFile(records, file));
   }
   return stored;
 }
@@ -49,11 +49,13 @@ export function segmentBatches(disk: SimulatedDisk, dataDir: string, name: strin
   const directory = replicaDirectoryOf(dataDir, name);
   if (disk.lookup(directory) === undefined) return [];
   const files = disk.list(directory).filter((entry) => entry.name.endsWith('.log'));
-  return files.flatMap(({ name: file }) => batchesIn(disk.contents(`${directory}/${file}`), file));
+  return files.flatMap(({ name: file }) =>
+    storedBatchesInFile(disk.contents(`${directory}/${file}`), file),
+  );
 }
 
 /** Returns the entries of log `name` that the broker's write-ahead journal has not discarded yet. */
-function journalEntries(root: TreeNode | undefined, name: string): Entry[] {
+function journalEntries(root: FileSystemNode | undefined, name: string): JournalEntry[] {
   if (root?.kind !== 'directory') return [];
   const files = [...root.visible].flatMap(([path, node]) => {
     const number = journalNumber(path);
@@ -72,7 +74,7 @@ export function replicaDirectoryOf(dataDir: string, name: string): string {
   return `${dataDir}/${partitionDirectory(parsed.topic, parsed.partition)}`;
 }
 
-export function batchesIn(bytes: Uint8Array, file: string): StoredBatch[] {
+export function storedBatchesInFile(bytes: Uint8Array, file: string): StoredBatch[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const batches: StoredBatch[] = [];
   for (let at = 0; at + LAST_OFFSET_DELTA_AT + 4 <= bytes.length;) {
@@ -95,10 +97,13 @@ export interface ReplicaOnDisk {
 }
 
 /** Returns a replica's whole log: the batches that are only in tiered storage, then those on its disk. */
-export function logBatches({ disk, dataDir, remote }: ReplicaOnDisk, name: string): StoredBatch[] {
+export function tieredAndLocalBatches(
+  { disk, dataDir, remote }: ReplicaOnDisk,
+  name: string,
+): StoredBatch[] {
   const local = storedBatches(disk, dataDir, name);
   const localStart = local[0]?.baseOffset ?? Infinity;
-  const tiered = (remote?.(name) ?? []).flatMap((batch) => batchesIn(batch, ''));
+  const tiered = (remote?.(name) ?? []).flatMap((batch) => storedBatchesInFile(batch, ''));
   return [...tiered.filter(({ baseOffset }) => baseOffset < localStart), ...local];
 }
 
@@ -116,7 +121,7 @@ export function compareReplicas(
   const name = partitionName(topic, partition);
   const differences: string[] = [];
   const logs = replicas.map((replica) => {
-    const all = logBatches(replica, name);
+    const all = tieredAndLocalBatches(replica, name);
     const isMeant = ({ baseOffset, lastOffset }: StoredBatch): boolean =>
       lastOffset < highWatermark && baseOffset >= from;
     return { broker: replica.broker, batches: all.filter(isMeant) };

@@ -6,25 +6,25 @@
 import { defined } from '@relevo/base/assert';
 import type { ClusterImage } from '@relevo/controller/image';
 
-export const ROLE = 'staff';
+export const REVOCATION_TEST_ROLE = 'staff';
 export const TASKS = ['produce', 'consume', 'group'] as const;
-export type Task = (typeof TASKS)[number];
+export type PermissionedTask = (typeof TASKS)[number];
 
-export interface Account {
+export interface SimulatedUserAccount {
   readonly username: string;
   readonly password: string;
 }
 
 /** One access rule of a user or role: a role membership, a password, or an allowed or denied task. */
 export type AccessRule =
-  `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${Task}`}`;
+  `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${PermissionedTask}`}`;
 
 interface Version {
   readonly facts: ReadonlySet<AccessRule>;
   committedMs?: number;
 }
 
-export class RevocationChecker {
+export class AccessRevocationChecker {
   readonly #boundMs: number;
   readonly #versions: Version[] = [{ facts: new Set(), committedMs: -Infinity }];
   /** For each node, the newest version of the access rules that it has ever applied. */
@@ -77,10 +77,14 @@ export class RevocationChecker {
   }
 
   /** Whether the access rules of version `stamp`, or of a later one, allow the account these tasks. */
-  allows({ username: user, password }: Account, tasks: readonly Task[], stamp: number): boolean {
+  allows(
+    { username: user, password }: SimulatedUserAccount,
+    tasks: readonly PermissionedTask[],
+    stamp: number,
+  ): boolean {
     return this.#versions.slice(stamp).some(({ facts }) => {
-      const names = facts.has(`${user} member`) ? [user, ROLE] : [user];
-      const says = (rule: 'allow' | 'deny', task: Task): boolean =>
+      const names = facts.has(`${user} member`) ? [user, REVOCATION_TEST_ROLE] : [user];
+      const says = (rule: 'allow' | 'deny', task: PermissionedTask): boolean =>
         names.some((name) => facts.has(`${name} ${rule} ${task}`));
       return (
         facts.has(`${user} password ${password}`) &&

@@ -3,7 +3,7 @@ import type { Batch } from './logged.ts';
 
 type Numbered = Pick<Batch, 'offset' | 'nextOffset' | 'producerId' | 'producerEpoch' | 'sequence'>;
 
-export class SequenceChecker {
+export class ProducerSequenceChecker {
   readonly #producers = new Map<number, { epoch: number; sequence: number }>();
   readonly #mayStartLate: boolean;
 

@@ -2,19 +2,19 @@
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
-import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
+import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { parsePartitionName } from '@relevo/log/files/file-names';
-import type { StartOptions } from '@relevo/server/node-types';
+import type { NodeStartOptions } from '@relevo/server/node-types';
 import type {
   LeaderPartitionState,
   PartitionAddress,
   PartitionIo,
 } from '@relevo/replicas/partition-io';
 import { ArchiveWalker } from '../checkers/bucket.ts';
-import { DamageTracker } from '../checkers/damage.ts';
-import { LogRecorder } from '../checkers/log-recorder.ts';
+import { NodeDiskDamageTracker } from '../checkers/damage.ts';
+import { PartitionAppendRecorder } from '../checkers/log-recorder.ts';
 import type { AppendedBatches } from '../checkers/log-recorder.ts';
 import { formatPartitionState } from '../checkers/metadata-watcher.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
@@ -22,11 +22,11 @@ import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { World } from '../world/world.ts';
 import { InvariantMonitor } from './monitor.ts';
 import { SimulatedCluster, LIVENESS_TIMEOUT_MS } from './simulated-cluster.ts';
-import type { ClusterOptions } from './simulated-cluster.ts';
+import type { SimulatedClusterOptions } from './simulated-cluster.ts';
 
 const LOOK_MS = 50;
 
-export interface CheckedClusterOptions extends ClusterOptions {
+export interface InvariantCheckedClusterOptions extends SimulatedClusterOptions {
   /** Selects the partitions whose written batches are copied for later checks. Default: none. */
   readonly isRecorded?: (partition: string) => boolean;
   /** Turns off the checks of the disks, for logs whose directories are not named `topic-partition`. Default: false. */
@@ -39,21 +39,21 @@ interface Leader extends LeaderPartitionState {
   readonly at: PartitionAddress;
 }
 
-export class CheckedCluster extends SimulatedCluster {
+export class InvariantCheckedCluster extends SimulatedCluster {
   /** The nodes with destroyed data. A fault must register here first, so that the checkers excuse the loss. */
-  readonly damage: DamageTracker = new DamageTracker();
+  readonly damage: NodeDiskDamageTracker = new NodeDiskDamageTracker();
   readonly monitor: InvariantMonitor;
-  readonly recorder: LogRecorder;
+  readonly recorder: PartitionAppendRecorder;
   /** Nodes that are not expected to run. */
   readonly absent: Set<number> = new Set();
   /** The on-disk names of the topics that were deleted for good. A new topic may reuse such a name. */
   readonly #purgedNames = new Set<string>();
 
-  constructor(world: World, options: CheckedClusterOptions = {}) {
+  constructor(world: World, options: InvariantCheckedClusterOptions = {}) {
     super(world, options);
     if (options.hasOddDirectories === true)
       for (const id of this.ids) this.damage.markCorrupted(id);
-    this.recorder = new LogRecorder(
+    this.recorder = new PartitionAppendRecorder(
       world,
       this.replicas(),
       (name, broker) => options.isRecorded?.(name) === true && !this.#isPurged(name, broker),
@@ -85,8 +85,8 @@ export class CheckedCluster extends SimulatedCluster {
       if (this.store === undefined) return [];
       const { topic, partition } = addressIn(name);
       const stored = this.image.topicsByStorageName.get(topic);
-      const pointer = stored && pointerOf(this.image, stored.id, partition);
-      return pointer && hasRemotePart(pointer)
+      const pointer = stored && archivePointerOf(this.image, stored.id, partition);
+      return pointer && hasRemoteOnlyRecords(pointer)
         ? new ArchiveWalker(this.store).batches(pointer)
         : [];
     };
@@ -215,7 +215,7 @@ export class CheckedCluster extends SimulatedCluster {
     return undefined;
   }
 
-  protected override startOptionsOf(id: number): StartOptions {
+  protected override startOptionsOf(id: number): NodeStartOptions {
     return {
       ...super.startOptionsOf(id),
       onImage: (image) => {

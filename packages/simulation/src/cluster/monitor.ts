@@ -2,12 +2,12 @@
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import type { DamageTracker } from '../checkers/damage.ts';
-import { ImageChecker } from '../checkers/image-checker.ts';
+import type { NodeDiskDamageTracker } from '../checkers/damage.ts';
+import { MetadataImageChecker } from '../checkers/image-checker.ts';
 import { LogLineChecker } from '../checkers/log-lines.ts';
-import { watchAppends, watchJournalReleases } from '../checkers/log-recorder.ts';
+import { watchAppends, watchJournalEntryReleases } from '../checkers/log-recorder.ts';
 import { MetadataWatcher } from '../checkers/metadata-watcher.ts';
-import { checkMoves } from '../checkers/move-checker.ts';
+import { checkPartitionMoves } from '../checkers/move-checker.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
 import { QuorumChecker } from '../checkers/quorum-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
@@ -15,7 +15,7 @@ import type { World } from '../world/world.ts';
 import type { SimulatedCluster } from './simulated-cluster.ts';
 
 export class InvariantMonitor {
-  readonly images: ImageChecker = new ImageChecker();
+  readonly images: MetadataImageChecker = new MetadataImageChecker();
   readonly lines: LogLineChecker = new LogLineChecker();
   readonly quorum: QuorumChecker;
   readonly partitions: PartitionChecker;
@@ -23,11 +23,11 @@ export class InvariantMonitor {
   readonly imageListeners: Set<(id: number, image: ClusterImage) => void> = new Set();
   readonly #world: World;
   readonly #cluster: SimulatedCluster;
-  readonly #damage: DamageTracker;
+  readonly #damage: NodeDiskDamageTracker;
   #hasTruncated = false;
   #hasReleased = false;
 
-  constructor(cluster: SimulatedCluster, damage: DamageTracker, readsLogs: boolean) {
+  constructor(cluster: SimulatedCluster, damage: NodeDiskDamageTracker, readsLogs: boolean) {
     const { world } = cluster;
     const replicas = cluster.replicas();
     const ids = new Map(cluster.ids.map((id) => [cluster.hostOf(id), id]));
@@ -80,7 +80,7 @@ export class InvariantMonitor {
     for (const listener of this.imageListeners) listener(id, image);
     this.partitions.noteReplicationFactors(image);
     if (this.images.newest === before) return;
-    this.#report(checkMoves(before, image, (what) => this.#world.count(what)));
+    this.#report(checkPartitionMoves(before, image, (what) => this.#world.count(what)));
     for (const topic of image.storedTopics.values()) {
       topic.partitions.forEach(({ leader, leaderEpoch, partitionEpoch, isr, replicas }, number) => {
         const was = before.storedTopics.get(topic.id)?.partitions[number];
@@ -116,7 +116,7 @@ export class InvariantMonitor {
     watchAppends(this.#world, disk, (name, bytes) =>
       this.#report(this.partitions.written(broker, name, bytes)),
     );
-    watchJournalReleases(disk, () => (this.#hasReleased = true));
+    watchJournalEntryReleases(disk, () => (this.#hasReleased = true));
     disk.operationListeners.add((operation, path, error) => {
       if (!path.endsWith('.log')) return;
       if (operation === 'open') failed.delete(path);

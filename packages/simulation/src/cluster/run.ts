@@ -1,16 +1,16 @@
 /** The options, result statistics and assertion helpers that all simulation scenarios share. */
 import { World } from '../world/world.ts';
-import type { LogLine, RunCounters, WorldOptions } from '../world/world.ts';
+import type { LogLine, SimulationRunCounters, WorldOptions } from '../world/world.ts';
 
 const SHOWN_PER_KIND = 2;
 
-export interface RunOptions {
+export interface SimulationRunOptions {
   readonly onLog?: ((line: LogLine) => void) | undefined;
   /** A variant of the scenario, see `PROFILES_BY_SCENARIO`. Default: the scenario chooses. */
   readonly profile?: string | undefined;
 }
 
-export interface RunStats extends Readonly<RunCounters> {
+export interface SimulationRunStats extends Readonly<SimulationRunCounters> {
   readonly events: number;
   readonly virtualMs: number;
   readonly coverage?: Readonly<Record<string, number>>;
@@ -19,16 +19,16 @@ export interface RunStats extends Readonly<RunCounters> {
 }
 
 /** Rejects with a SimulationFailure that says what went wrong. */
-export type Scenario<Options = RunOptions> = (
+export type Scenario<Options = SimulationRunOptions> = (
   seed: number | string,
   options?: Options,
-) => Promise<RunStats>;
+) => Promise<SimulationRunStats>;
 
 /** Runs `body` in a new world. */
 export async function simulate(
   options: WorldOptions,
   body: (world: World) => Promise<void>,
-): Promise<RunStats> {
+): Promise<SimulationRunStats> {
   const world = new World(options);
   await world.run(() => body(world));
   const { tally, coverage, trace, prng, nowMs } = world;
@@ -37,7 +37,7 @@ export async function simulate(
 }
 
 /** Fails the run with this message unless the condition holds. */
-export function assertInRun(holds: boolean, otherwise: string): void {
+export function assertInSimulation(holds: boolean, otherwise: string): void {
   if (!holds) throw new Error(otherwise);
 }
 

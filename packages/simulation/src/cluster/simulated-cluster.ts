@@ -8,32 +8,32 @@ import type { NodeComponent } from '@relevo/node/component';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createNode } from '@relevo/server/node';
-import type { BrokerParts, Node, StartOptions } from '@relevo/server/node-types';
+import type { BrokerParts, Node, NodeStartOptions } from '@relevo/server/node-types';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { AddressChanges } from '../world/simulated-addresses.ts';
+import type { DnsAddressChanges } from '../world/simulated-addresses.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
-import { STORE_LOCATION } from '../world/simulated-store.ts';
-import type { SimulatedStore } from '../world/simulated-store.ts';
-import type { CutDirections, World } from '../world/world.ts';
-import { simulatedRegistryGet } from './simulated-registry.ts';
+import { SIMULATED_BUCKET_URL } from '../world/simulated-store.ts';
+import type { SimulatedObjectStore } from '../world/simulated-store.ts';
+import type { NetworkCutDirections, World } from '../world/world.ts';
+import { simulatedSchemaRegistryGet } from './simulated-registry.ts';
 
 const DATA_DIR = '/var/lib/relevo';
 const GRPC_PORT = 9093;
 /** How long a run waits for something that must eventually happen, in virtual time. */
 export const LIVENESS_TIMEOUT_MS = 60_000;
 
-export interface ClusterOptions {
+export interface SimulatedClusterOptions {
   /** The cluster's id and the prefix of its host names. Set it if a world has several clusters. */
   readonly name?: string;
   /** The object store for the nodes' archive. Default: none. */
-  readonly store?: SimulatedStore | undefined;
+  readonly store?: SimulatedObjectStore | undefined;
   /** The cipher with which the nodes encrypt their archive. Default: none. */
   readonly cipher?: Cipher;
   /** The heap size that each node assumes when it limits the memory for clients' state, such as producer state. */
   readonly heapBytes?: number;
   /** How the nodes' IP addresses change at restarts. Sets `dns.cache.ms`. Default: they stay. */
-  readonly addressChanges?: AddressChanges | undefined;
+  readonly addressChanges?: DnsAddressChanges | undefined;
   /** The number of nodes. Default: 3. */
   readonly brokers?: number;
   /** The nodes that are controllers too. Default: all. */
@@ -45,7 +45,7 @@ export interface ClusterOptions {
   /** Entries between two metadata snapshots. Default: the production value. */
   readonly snapshotEntries?: number | undefined;
   /** Further options of a node, read at each start. */
-  readonly startOptions?: (id: number) => StartOptions;
+  readonly startOptions?: (id: number) => NodeStartOptions;
   /** Further components of each broker. */
   readonly components?: (id: number, ports: Ports, parts: BrokerParts) => readonly NodeComponent[];
   /** Called when a broker fails to start, or exits with an error. Default: the run fails. */
@@ -69,15 +69,15 @@ interface Broker {
 export class SimulatedCluster {
   readonly world: World;
   readonly name: string | undefined;
-  readonly store: SimulatedStore | undefined;
+  readonly store: SimulatedObjectStore | undefined;
   readonly ids: readonly number[];
   /** The node ids for `controller.quorum.voters`. A change applies when a node next reads its settings. */
   voters: readonly number[];
-  readonly #options: ClusterOptions;
+  readonly #options: SimulatedClusterOptions;
   readonly #brokers: readonly Broker[];
   readonly #watchers = new Set<(parts: BrokerParts, id: number) => void>();
 
-  constructor(world: World, options: ClusterOptions = {}) {
+  constructor(world: World, options: SimulatedClusterOptions = {}) {
     this.world = world;
     this.name = options.name;
     this.store = options.store;
@@ -98,7 +98,7 @@ export class SimulatedCluster {
   }
 
   hostOf(id: number): string {
-    return this.name === undefined ? hostOf(id) : `${this.name}-${id}`;
+    return this.name === undefined ? simulatedBrokerHost(id) : `${this.name}-${id}`;
   }
 
   addressOf(id: number): string {
@@ -152,7 +152,7 @@ export class SimulatedCluster {
         'controller.quorum.voters': voters,
       }),
       'cluster.secret.file': 'given',
-      ...(this.store !== undefined && { 'archive.store': STORE_LOCATION }),
+      ...(this.store !== undefined && { 'archive.store': SIMULATED_BUCKET_URL }),
       ...(addressChanges && { 'dns.cache.ms': String(addressChanges.ttlMs) }),
       ...settings,
     };
@@ -177,7 +177,7 @@ export class SimulatedCluster {
         adminPassword,
         ipAddresses: ip === undefined ? undefined : [ip],
         objectStore: config['archive.store'] === '' ? undefined : this.store?.port(this.hostOf(id)),
-        registryGet: simulatedRegistryGet(ports),
+        registryGet: simulatedSchemaRegistryGet(ports),
         heapBytes: this.#options.heapBytes,
         archiveCipher: this.#options.cipher,
       };
@@ -247,7 +247,7 @@ export class SimulatedCluster {
   /** Blocks a broker's links to the other brokers and to `outsiders`. Returns a function that unblocks them. */
   isolate(
     id: number,
-    directions: CutDirections,
+    directions: NetworkCutDirections,
     outsiders: readonly string[] = ['client', 'kafka', 'watcher'],
   ): () => void {
     return this.world.cut(this.hostOf(id), [...this.hosts, ...outsiders], directions);
@@ -257,7 +257,7 @@ export class SimulatedCluster {
     return this.#options.settings?.(id);
   }
 
-  protected startOptionsOf(id: number): StartOptions {
+  protected startOptionsOf(id: number): NodeStartOptions {
     const { snapshotEntries, startOptions } = this.#options;
     return { ...(snapshotEntries !== undefined && { snapshotEntries }), ...startOptions?.(id) };
   }
@@ -274,5 +274,5 @@ export class SimulatedCluster {
   }
 }
 
-export const hostOf = (id: number): string => `broker-${id}`;
-export const addressOf = (id: number): string => `${hostOf(id)}:${GRPC_PORT}`;
+export const simulatedBrokerHost = (id: number): string => `broker-${id}`;
+export const addressOf = (id: number): string => `${simulatedBrokerHost(id)}:${GRPC_PORT}`;

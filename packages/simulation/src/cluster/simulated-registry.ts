@@ -4,7 +4,7 @@
  * address.
  */
 import type { Channel, Ports } from '@relevo/base/ports';
-import type { RegistryGet } from '@relevo/domain/registry-get';
+import type { SchemaRegistryHttpGet } from '@relevo/domain/registry-get';
 import {
   SchemasService,
   getSchemaRequest,
@@ -13,7 +13,7 @@ import {
 
 const CALL = { deadlineMs: 2_000 };
 
-export function simulatedRegistryGet({ transport }: Ports): RegistryGet {
+export function simulatedSchemaRegistryGet({ transport }: Ports): SchemaRegistryHttpGet {
   const channels = new Map<string, Channel>();
   return async ({ origin, path }) => {
     const url = new URL(path, origin);

@@ -1,12 +1,12 @@
 /** Scripted failures of tiered storage and backups. Each upload is compared with the committed records. */
 import { defined } from '@relevo/base/assert';
-import { pointerOf } from '@relevo/controller/parts/archive';
-import { storedLog } from '../checkers/log-recorder.ts';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
+import { storedReplicaBatches } from '../checkers/log-recorder.ts';
 import { segmentBatches } from '../checkers/replica-checker.ts';
-import { assertInRun } from '../cluster/run.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
+import { assertInSimulation } from '../cluster/run.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { readUntil, repeatUntilStopped } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const STAGE = {
@@ -51,10 +51,10 @@ async function createCompacted({
     'delete.retention.ms': 0,
     'segment.ms': 1_000,
   };
-  await client.admin.createTopic({ topic: TOPIC, assignment: [[1]], config });
+  await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [[1]], config });
   const producer = client.producer({ lingerMs: 0, compression: 'none' });
   return async (key, value) => {
-    await producer.send({ topic: TOPIC, key, value });
+    await producer.send({ topic: DEFAULT_WORKLOAD_TOPIC, key, value });
     world.tally.acknowledged++;
   };
 }
@@ -65,9 +65,9 @@ async function crowdedPoint(drill: Drill): Promise<void> {
   await drill.createTopic([1]);
   const points = await Promise.all(Array.from({ length: 20 }, () => backups.create()));
   const count = new Set(points.map(({ id }) => id)).size;
-  assertInRun(count <= 5, `20 waiting requests have made ${count} restore points`);
+  assertInSimulation(count <= 5, `20 waiting requests have made ${count} restore points`);
   const later = await backups.create();
-  assertInRun(
+  assertInSimulation(
     !points.some(({ id }) => id === later.id),
     'a request has got an earlier restore point',
   );
@@ -75,11 +75,11 @@ async function crowdedPoint(drill: Drill): Promise<void> {
 
 /** Takes backups while three leaders keep committing. Each backup must be consistent across the partitions. */
 async function busyPoints({ world, client, prng }: Drill): Promise<void> {
-  await client.admin.createTopic({ topic: TOPIC, assignment: [[0], [1], [2]] });
+  await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [[0], [1], [2]] });
   const stops = Array.from({ length: 12 }, (_, at) => {
     const producer = client.producer({ lingerMs: 0 });
     return repeatUntilStopped(async () => {
-      await producer.send({ topic: TOPIC, partition: at % 3, value: 'v' });
+      await producer.send({ topic: DEFAULT_WORKLOAD_TOPIC, partition: at % 3, value: 'v' });
       world.tally.acknowledged++;
       await world.sleep(prng.exponential(5));
     });
@@ -96,19 +96,23 @@ async function damagedRange(drill: Drill): Promise<void> {
   await drill.createTopic([1], { ...TIERED, 'local.retention.ms': 1_000 });
   await drill.until(
     'all is remote',
-    () => segmentBatches(disk, dataDir, `${TOPIC}-0`).length === 0,
+    () => segmentBatches(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`).length === 0,
   );
   const flip = (): void =>
     store.damage(defined(store.keys('/0/0-')[0], 'the first range'), EPOCH_AT);
   flip();
   void world.sleep(1_000).then(flip);
-  await readUntil(drill, { topics: [TOPIC], from: 'earliest' }, ({ offset, leaderEpoch }) => {
-    assertInRun(
-      offset === 0 && leaderEpoch === 0,
-      `B1: a reader got offset ${offset} of epoch ${leaderEpoch}`,
-    );
-    return true;
-  });
+  await readUntil(
+    drill,
+    { topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' },
+    ({ offset, leaderEpoch }) => {
+      assertInSimulation(
+        offset === 0 && leaderEpoch === 0,
+        `B1: a reader got offset ${offset} of epoch ${leaderEpoch}`,
+      );
+      return true;
+    },
+  );
 }
 
 /** A key is overwritten while a restore point's upload is delayed. The point must still have the old value. */
@@ -134,7 +138,7 @@ async function removedTombstone(drill: Drill): Promise<void> {
   await write('deleted', null);
   const compact = async (): Promise<void> => {
     while (
-      storedLog(cluster.replica(1), `${TOPIC}-0`).some(
+      storedReplicaBatches(cluster.replica(1), `${DEFAULT_WORKLOAD_TOPIC}-0`).some(
         ({ records }) => records[0]?.key === 'deleted',
       )
     )
@@ -149,7 +153,7 @@ async function latePointer(drill: Drill): Promise<void> {
   const stalled = stallUpload(drill, 100);
   await drill.createTopic([1, 2, 0], TIERED);
   await stalled;
-  const repair = drill.world.cut(hostOf(1), drill.cluster.hosts);
+  const repair = drill.world.cut(simulatedBrokerHost(1), drill.cluster.hosts);
   await drill.untilLedBy(2);
   await drill.send(3);
   await untilUploaded(drill);
@@ -191,9 +195,9 @@ function stallUpload(drill: Drill, delayMs: number): Promise<void> {
 
 function untilUploaded(drill: Drill): Promise<void> {
   const { cluster } = drill;
-  const { id } = defined(cluster.image.topicsByName.get(TOPIC), 'the topic');
+  const { id } = defined(cluster.image.topicsByName.get(DEFAULT_WORKLOAD_TOPIC), 'the topic');
   return drill.until(
     'all is uploaded',
-    () => pointerOf(cluster.image, id, 0).endOffset === drill.acknowledged,
+    () => archivePointerOf(cluster.image, id, 0).endOffset === drill.acknowledged,
   );
 }

@@ -4,10 +4,10 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import { storedBatches } from '../checkers/replica-checker.ts';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { KafkaFetcher } from '../workloads/kafka/kafka-fetches.ts';
-import { TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 export const CLIENT_DRILLS: Readonly<Record<string, DrillScript>> = {
@@ -59,7 +59,9 @@ async function stalledTopic(drill: Drill): Promise<void> {
   void flood();
   await world.sleep(1_000);
   const failed = world.within('each send ends by its deadline', deliveryTimeoutMs + 500, flood());
-  const healthy = producer.send(Array.from({ length: 5 }, () => ({ topic: TOPIC, value })));
+  const healthy = producer.send(
+    Array.from({ length: 5 }, () => ({ topic: DEFAULT_WORKLOAD_TOPIC, value })),
+  );
   await Promise.all([failed, world.within('the healthy topic moves', 2_000, healthy)]);
 }
 
@@ -67,10 +69,10 @@ async function stalledTopic(drill: Drill): Promise<void> {
 async function stuckRecordId(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2]);
   const producer = drill.client.producer();
-  await producer.send({ topic: TOPIC, value: 'gets a producer id' });
+  await producer.send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'gets a producer id' });
   await drill.kill(0);
-  const stuck = producer.send({ topic: TOPIC, key: 'a', id: 1 });
-  const others = ['b', 'c'].map((key) => producer.send({ topic: TOPIC, key }));
+  const stuck = producer.send({ topic: DEFAULT_WORKLOAD_TOPIC, key: 'a', id: 1 });
+  const others = ['b', 'c'].map((key) => producer.send({ topic: DEFAULT_WORKLOAD_TOPIC, key }));
   await drill.world.within('other keys move', 2_000, Promise.all(others));
   await drill.boot(0);
   await drill.within('the record with an id is written', stuck);
@@ -82,18 +84,22 @@ async function cachedTransaction(drill: Drill): Promise<void> {
   await drill.send(12 - drill.acknowledged);
   const clients = await KafkaClients.start(drill.world);
   const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
-  await kafka.refresh([TOPIC]);
+  await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   const endOfFetch = async (offset: number, isCommittedOnly: boolean): Promise<number> => {
-    const fetches = new KafkaFetcher(kafka, { topic: TOPIC, maxWaitMs: 0, isCommittedOnly });
+    const fetches = new KafkaFetcher(kafka, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      maxWaitMs: 0,
+      isCommittedOnly,
+    });
     const [fetched] = await fetches.fetch(1, new Map([[0, { offset, epoch: -1 }]]));
     return defined(fetched, 'the partition').next.offset;
   };
   await drill.client.producer({ transactionalId: 'one' }).transaction(async (tx) => {
-    await tx.send({ topic: TOPIC, value: 'open' });
+    await tx.send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'open' });
     let offset = await endOfFetch(1, true);
     await endOfFetch(0, false);
     for (let left = 4; left > 0; left--) offset = await endOfFetch(offset, true);
-    assertInRun(
+    assertInSimulation(
       offset === drill.acknowledged,
       `precommitted-read: the consumer is at offset ${offset}`,
     );
@@ -108,22 +114,26 @@ async function cachedReads(drill: Drill): Promise<void> {
     'segment.ms': 1000,
     'min.cleanable.dirty.ratio': 0,
   };
-  await client.admin.createTopic({ topic: TOPIC, assignment: [[1]], config });
+  await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [[1]], config });
   const producer = client.producer({ lingerMs: 0 });
   const kafka = (await KafkaClients.start(world)).connect('reader');
-  await kafka.refresh([TOPIC]);
-  const fetches = new KafkaFetcher(kafka, { topic: TOPIC, maxWaitMs: 0 });
+  await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
+  const fetches = new KafkaFetcher(kafka, { topic: DEFAULT_WORKLOAD_TOPIC, maxWaitMs: 0 });
   const { disk, dataDir } = drill.cluster.replica(1);
   const readers = [{ offset: 0 }, { offset: 0 }, { offset: 0 }];
   for (let step = 0; step < 200; step++) {
-    await producer.send({ topic: TOPIC, key: `k${prng.integer(0, 9)}`, value: `v${step}` });
+    await producer.send({
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      key: `k${prng.integer(0, 9)}`,
+      value: `v${step}`,
+    });
     await world.sleep(10);
-    const stored = storedBatches(disk, dataDir, `${TOPIC}-0`);
+    const stored = storedBatches(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`);
     const reader = prng.pick(readers);
     const [fetched] = await fetches.fetch(1, new Map([[0, { ...reader, epoch: -1 }]]));
     for (const { offset, value } of fetched?.records ?? []) {
       const isStored = stored.some(({ lastOffset }) => lastOffset === offset);
-      assertInRun(
+      assertInSimulation(
         isStored && String(value) === `v${offset}`,
         `stale-read: got ${String(value)} at offset ${offset}, which the log does not have`,
       );
@@ -137,12 +147,12 @@ async function staleFetch(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const clients = await KafkaClients.start(drill.world);
   const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
-  await kafka.refresh([TOPIC]);
+  await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   const currentLeaderEpoch = drill.partition.leaderEpoch;
   const partitions = [fetchPartition({ currentLeaderEpoch, partitionMaxBytes: 2 ** 20 })];
   const full = fetchRequest({
     sessionEpoch: 0,
-    topics: [fetchTopic({ topic: TOPIC, partitions })],
+    topics: [fetchTopic({ topic: DEFAULT_WORKLOAD_TOPIC, partitions })],
   });
   const { sessionId } = await kafka.call(1, FetchApi, full);
   const repair = drill.cut(1, 0);
@@ -154,7 +164,10 @@ async function staleFetch(drill: Drill): Promise<void> {
   for (const [name, request] of Object.entries({ full, incremental })) {
     const { errorCode, responses } = await kafka.call(1, FetchApi, request);
     const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? errorCode);
-    assertInRun(code === 'FENCED_LEADER_EPOCH', `stale-epoch: the ${name} fetch got ${code}`);
+    assertInSimulation(
+      code === 'FENCED_LEADER_EPOCH',
+      `stale-epoch: the ${name} fetch got ${code}`,
+    );
   }
 }
 
@@ -162,16 +175,21 @@ async function staleFetch(drill: Drill): Promise<void> {
 async function frozenCommit(drill: Drill): Promise<void> {
   const { world, client } = drill;
   await drill.createTopic([0, 1, 2]);
-  const source = { group: 'billing', topics: [TOPIC], from: 'earliest' } as const;
+  const source = { group: 'billing', topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' } as const;
   const consumer = client.consumer({ ...source, autoCommit: false });
   const records = consumer[Symbol.asyncIterator]();
   await drill.within('a record is read', records.next());
-  await client.admin.alterTopicConfig({ topic: TOPIC, set: { 'topic.frozen': 'true' } });
+  await client.admin.alterTopicConfig({
+    topic: DEFAULT_WORKLOAD_TOPIC,
+    set: { 'topic.frozen': 'true' },
+  });
   await world.sleep(500);
-  consumer.commit([{ topic: TOPIC, partition: 0, offset: 1 }]).catch(() => undefined);
+  consumer
+    .commit([{ topic: DEFAULT_WORKLOAD_TOPIC, partition: 0, offset: 1 }])
+    .catch(() => undefined);
   await world.sleep(2_000);
   const { partitions } = await client.admin.describeGroup(source.group);
-  assertInRun(partitions[0]?.offset !== 1, 'repeated: a frozen topic has taken a commit');
+  assertInSimulation(partitions[0]?.offset !== 1, 'repeated: a frozen topic has taken a commit');
 }
 
 /** A replaced leader reaches the controller, but gets no new metadata. It must still refuse fetches. */
@@ -179,7 +197,7 @@ async function unawareLeader(drill: Drill): Promise<void> {
   const [controller, old, next] = drill.roles();
   await drill.createTopic([old, next, controller]);
   const kafka = (await KafkaClients.start(drill.world)).connect('reader');
-  await kafka.refresh([TOPIC]);
+  await kafka.refresh([DEFAULT_WORKLOAD_TOPIC]);
   drill.cluster.process(old).disk.hang(/quorum/);
   // Also block `FollowMetadata`, by which a broker with a hung disk could still get new metadata.
   drill.world.network.stalledCalls = /FollowMetadata/;
@@ -189,10 +207,16 @@ async function unawareLeader(drill: Drill): Promise<void> {
   repair();
   await drill.world.sleep(2_000);
   const partitions = [fetchPartition({ partitionMaxBytes: 2 ** 20 })];
-  const topics = [fetchTopic({ topic: TOPIC, topicId: kafka.topicId(TOPIC), partitions })];
+  const topics = [
+    fetchTopic({
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      topicId: kafka.topicId(DEFAULT_WORKLOAD_TOPIC),
+      partitions,
+    }),
+  ];
   const { responses } = await kafka.call(old, FetchApi, fetchRequest({ topics }), 30_000);
   const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? 0);
-  assertInRun(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
+  assertInSimulation(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
 }
 
 /** A group's coordinator dies while a member is paused. The member must stay in the group until its session ends. */
@@ -200,14 +224,21 @@ async function silentMember(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);
   const member = await connectClient(world, 'member', cluster.addresses);
-  const consumer = member.consumer({ group: 'billing', topics: [TOPIC], from: 'earliest' });
+  const consumer = member.consumer({
+    group: 'billing',
+    topics: [DEFAULT_WORKLOAD_TOPIC],
+    from: 'earliest',
+  });
   await drill.within('the member gets a record', consumer[Symbol.asyncIterator]().next());
   world.process('member').pause();
   const offsets = drill.parts(0).internalTopics.find('__consumer_offsets');
   await drill.kill(defined(offsets?.partitions[0], 'the partition of the group').leader);
   await world.sleep(8_000);
   const { members } = await drill.client.admin.describeGroup('billing');
-  assertInRun(members.length === 1, 'G1: a member lost its partitions before its session ended');
+  assertInSimulation(
+    members.length === 1,
+    'G1: a member lost its partitions before its session ended',
+  );
 }
 
 /** The leader commits a record and dies before producer and consumer hear of it. It must be read once (I2, C2). */
@@ -216,8 +247,11 @@ async function lostAnswer(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const total = drill.acknowledged + 2;
   const read = async (): Promise<void> => {
-    for await (const { offset, value } of client.consumer({ topics: [TOPIC], from: 'earliest' })) {
-      assertInRun(
+    for await (const { offset, value } of client.consumer({
+      topics: [DEFAULT_WORKLOAD_TOPIC],
+      from: 'earliest',
+    })) {
+      assertInSimulation(
         String(value) === `v${offset}`,
         `duplicate: offset ${offset} has ${String(value)}`,
       );
@@ -251,27 +285,33 @@ async function shortLogEnd(drill: Drill): Promise<void> {
   for (const id of drill.cluster.ids) await drill.kill(id);
   drill.shortenLog(1, 0);
   await drill.boot(0, 1);
-  const asked = drill.client.admin.listOffsets({ topic: TOPIC });
+  const asked = drill.client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC });
   await drill.world.sleep(1_000);
   await drill.boot(2);
   const [end] = await drill.within('the end is known', asked);
-  assertInRun(end?.offset === drill.acknowledged, `P7: the log is said to end at ${end?.offset}`);
+  assertInSimulation(
+    end?.offset === drill.acknowledged,
+    `P7: the log is said to end at ${end?.offset}`,
+  );
 }
 
 /** The next offset of a consumer is deleted. It may skip to the end, but must say so (C2). */
 async function deletedOffsets(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
-  await drill.client.admin.deleteRecords({ topic: TOPIC, before: 'latest' });
+  await drill.client.admin.deleteRecords({ topic: DEFAULT_WORKLOAD_TOPIC, before: 'latest' });
   let next = 0;
   const consumer = drill.client.consumer({
-    partitions: [{ topic: TOPIC, partition: 0, from: { offset: next } }],
+    partitions: [{ topic: DEFAULT_WORKLOAD_TOPIC, partition: 0, from: { offset: next } }],
     onOutOfRange: 'latest',
     onGap: ({ to }) => void (next = to),
   });
   const sent = drill.world.sleep(1_000).then(() => drill.send());
   const read = async (): Promise<void> => {
     for await (const { offset } of consumer) {
-      return assertInRun(offset === next, `poll-skip: got offset ${offset}, but ${next} was next`);
+      return assertInSimulation(
+        offset === next,
+        `poll-skip: got offset ${offset}, but ${next} was next`,
+      );
     }
   };
   await Promise.all([sent, drill.within('the consumer gets a record', read())]);
@@ -291,16 +331,19 @@ async function earlierLogStart(drill: Drill): Promise<void> {
   await world.sleep(100);
   // Cut off broker 2, the next leader, so that it does not learn the new log start offset.
   drill.cut(1, 2);
-  await client.admin.alterTopicConfig({ topic: TOPIC, set: { 'retention.ms': 100 } });
+  await client.admin.alterTopicConfig({
+    topic: DEFAULT_WORKLOAD_TOPIC,
+    set: { 'retention.ms': 100 },
+  });
   await world.sleep(300);
-  await client.admin.alterTopicConfig({ topic: TOPIC, unset: ['retention.ms'] });
+  await client.admin.alterTopicConfig({ topic: DEFAULT_WORKLOAD_TOPIC, unset: ['retention.ms'] });
   const consumer = client.consumer({
-    partitions: [{ topic: TOPIC, partition: 0, from: { offset: 1 } }],
+    partitions: [{ topic: DEFAULT_WORKLOAD_TOPIC, partition: 0, from: { offset: 1 } }],
     onOutOfRange: 'earliest',
   });
   const read = async (): Promise<void> => {
     for await (const { offset } of consumer)
-      return assertInRun(offset > 0, 'nonmonotonic-poll: got offset 0, but 1 was next');
+      return assertInSimulation(offset > 0, 'nonmonotonic-poll: got offset 0, but 1 was next');
   };
   const failOver = async (): Promise<void> => {
     await world.sleep(prng.between(0, 100));
@@ -320,7 +363,7 @@ async function commitAfterMarkers(drill: Drill): Promise<void> {
   await drill.kill(1);
   await drill.boot(1);
   const aborted = client.producer({ transactionalId: 'one' }).transaction(async (tx) => {
-    await tx.send({ topic: TOPIC, value: 'aborted' });
+    await tx.send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'aborted' });
     throw new Error('aborted on purpose');
   });
   await drill.within('the transaction ends', Promise.allSettled([aborted]));
@@ -328,7 +371,11 @@ async function commitAfterMarkers(drill: Drill): Promise<void> {
   await drill.send();
   // The consumer stops at the last record without finishing it, so it commits that record's offset.
   const readToLast = async (): Promise<void> => {
-    const options = { group: 'billing', topics: [TOPIC], from: 'earliest' } as const;
+    const options = {
+      group: 'billing',
+      topics: [DEFAULT_WORKLOAD_TOPIC],
+      from: 'earliest',
+    } as const;
     for await (const { value } of client.consumer({ ...options, onTruncation: 'error' }))
       if (String(value) === last) return;
   };
@@ -339,9 +386,9 @@ async function commitAfterMarkers(drill: Drill): Promise<void> {
 /** Sending a record with an unknown field must fail, because that field's data would be lost silently. */
 async function misspelledField(drill: Drill): Promise<void> {
   await drill.createTopic([0]);
-  const record = { topic: TOPIC, value: null, payload: 'an order' };
+  const record = { topic: DEFAULT_WORKLOAD_TOPIC, value: null, payload: 'an order' };
   const [{ status }] = await Promise.allSettled([drill.client.producer().send(record)]);
-  assertInRun(
+  assertInSimulation(
     status === 'rejected',
     'lost-write: a record was acknowledged without its field "payload"',
   );

@@ -1,9 +1,9 @@
 /** Scripted wrong clocks, one drill for each rule of the cluster's time (invariant N3). Dates are judged by the client's clock. */
 import { defined } from '@relevo/base/assert';
-import { assertInRun } from '../cluster/run.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
+import { assertInSimulation } from '../cluster/run.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 /** Less than a day, so that no pause of deletion hides a mistake. */
@@ -34,7 +34,7 @@ export const CLOCK_DRILLS: Readonly<Record<string, DrillScript>> = {
 
 function shift({ world }: Drill, ...hosts: (number | 'client')[]): void {
   for (const each of hosts) {
-    const host = each === 'client' ? each : hostOf(each);
+    const host = each === 'client' ? each : simulatedBrokerHost(each);
     world.note('fault', host, 'the clock jumps ahead');
     world.process(host).clock.wallOffsetMs += ERROR_MS;
   }
@@ -45,21 +45,29 @@ const createOn = (drill: Drill, id: number): Promise<void> =>
 
 function checkDate({ world }: Drill, what: string, dateMs: number): void {
   const offMs = dateMs - (WALL_EPOCH_MS + world.nowMs + world.process('client').clock.wallOffsetMs);
-  assertInRun(
+  assertInSimulation(
     Math.abs(offMs) < ERROR_MS / 2,
     `N3: the date of ${what} is off by ${Math.round(offMs)} ms`,
   );
 }
 
 async function checkAppend(drill: Drill): Promise<void> {
-  const sent = drill.client.producer({ lingerMs: 0 }).send({ topic: TOPIC, value: 'v' });
+  const sent = drill.client
+    .producer({ lingerMs: 0 })
+    .send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'v' });
   checkDate(drill, 'a record', (await drill.within('a record is written', sent)).timestamp);
-  const [start] = await drill.client.admin.listOffsets({ topic: TOPIC, at: 'earliest' });
-  assertInRun(start?.offset === 0, 'N3: fresh records were deleted');
+  const [start] = await drill.client.admin.listOffsets({
+    topic: DEFAULT_WORKLOAD_TOPIC,
+    at: 'earliest',
+  });
+  assertInSimulation(start?.offset === 0, 'N3: fresh records were deleted');
 }
 
 async function checkDeletion(drill: Drill): Promise<void> {
-  await drill.within('the topic is deleted', drill.client.admin.deleteTopic(TOPIC));
+  await drill.within(
+    'the topic is deleted',
+    drill.client.admin.deleteTopic(DEFAULT_WORKLOAD_TOPIC),
+  );
   const [topic] = drill.cluster.image.hiddenTopics.values();
   checkDate(drill, 'a deletion', defined(topic, 'a deleted topic').deletion.deletedMs);
 }

@@ -1,10 +1,10 @@
 /** Scripted failures that hit the metadata files in a broker's data directory. */
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
-export const DAMAGE_DRILLS: Readonly<Record<string, DrillScript>> = {
+export const DISK_DAMAGE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'damaged-peer-starts': { run: damagedPeerStarts },
   'damaged-topic-id': { hasOneVoter: true, run: damagedTopicId },
   'no-room-for-note': { hasOneVoter: true, run: noRoomForNote },
@@ -46,11 +46,11 @@ async function damagedPeerStarts(drill: Drill): Promise<void> {
 /** A bit flip changes the topic id stored in a replica's directory. The broker must fetch the replica again. */
 async function damagedTopicId(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
-  const { id } = defined(drill.cluster.image.topicsByName.get(TOPIC), 'the topic');
+  const { id } = defined(drill.cluster.image.topicsByName.get(DEFAULT_WORKLOAD_TOPIC), 'the topic');
   // Find a letter in the topic id. Flipping its bit 5 changes its case, so the id stays
   // well-formed.
   const letter = (text: string): number => text.indexOf(id) + id.search(/[a-z]/i);
-  await flipAtRest(drill, 2, `${TOPIC}-0/partition.metadata`, letter, 5);
+  await flipAtRest(drill, 2, `${DEFAULT_WORKLOAD_TOPIC}-0/partition.metadata`, letter, 5);
   await drill.untilFullyReplicated();
 }
 

@@ -12,17 +12,17 @@ import type { BrokerParts } from '@relevo/server/node-types';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { durableEndOffset } from '../checkers/durable.ts';
 import { storedBatches } from '../checkers/replica-checker.ts';
-import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
+import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import {
   CLUSTER_SECRET,
   LIVENESS_TIMEOUT_MS,
   addressOf,
-  hostOf,
+  simulatedBrokerHost,
 } from '../cluster/simulated-cluster.ts';
-import { TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import { SimulatedStore } from '../world/simulated-store.ts';
+import { SimulatedObjectStore } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
 
 export interface DrillScript {
@@ -53,7 +53,7 @@ const CHECK_EVERY_MS = 10;
 
 export class Drill {
   readonly world: World;
-  readonly cluster: CheckedCluster;
+  readonly cluster: InvariantCheckedCluster;
   readonly prng: Prng;
   readonly #script: DrillScript;
   /** The epochs of brokers whose disks were wiped. Until it gets a new epoch, such a broker may stay in the ISR. */
@@ -68,8 +68,8 @@ export class Drill {
     this.world = world;
     this.prng = world.prng.split('drill');
     this.#script = script;
-    const store = script.hasStore === true ? new SimulatedStore(world) : undefined;
-    this.cluster = new CheckedCluster(world, {
+    const store = script.hasStore === true ? new SimulatedObjectStore(world) : undefined;
+    this.cluster = new InvariantCheckedCluster(world, {
       store,
       ...(script.hasOneVoter === true && { voters: [0] }),
       ...(script.hasFiveNodes === true && { brokers: 5, voters: [0, 1, 2] }),
@@ -101,7 +101,7 @@ export class Drill {
 
   /** The state of the drill's partition, according to the newest metadata that any node has. */
   get partition(): PartitionState {
-    return this.partitionOf(TOPIC);
+    return this.partitionOf(DEFAULT_WORKLOAD_TOPIC);
   }
 
   /** The state of a topic's first partition, according to the newest metadata that any node has. */
@@ -115,7 +115,7 @@ export class Drill {
 
   /** Whether the broker acts as the leader of the partition, in its newest epoch. */
   leads(id: number): boolean {
-    const topicId = this.cluster.image.topicsByName.get(TOPIC)?.id;
+    const topicId = this.cluster.image.topicsByName.get(DEFAULT_WORKLOAD_TOPIC)?.id;
     const led = topicId && this.parts(id).partitions.led({ topicId, partition: 0 });
     return led?.leaderEpoch === this.partition.leaderEpoch;
   }
@@ -148,11 +148,11 @@ export class Drill {
 
   /** Cuts the links between two brokers. Returns a function that restores them. */
   cut(one: number, other: number): () => void {
-    return this.world.cut(hostOf(one), [hostOf(other)]);
+    return this.world.cut(simulatedBrokerHost(one), [simulatedBrokerHost(other)]);
   }
 
   hangDisk(id: number): void {
-    this.world.note('fault', hostOf(id), 'the disk hangs');
+    this.world.note('fault', simulatedBrokerHost(id), 'the disk hangs');
     this.cluster.process(id).disk.hang();
   }
 
@@ -169,12 +169,15 @@ export class Drill {
 
   /** Silently cuts a stopped broker's log down to its first `kept` batches, and calls `expectLosses`. */
   shortenLog(id: number, kept = 1): void {
-    this.world.note('fault', hostOf(id), `the log loses all but ${kept} batches`);
+    this.world.note('fault', simulatedBrokerHost(id), `the log loses all but ${kept} batches`);
     this.expectLosses();
     this.cluster.damage.markCorrupted(id);
     const { disk, dataDir } = this.cluster.replica(id);
-    const { file, position } = defined(storedBatches(disk, dataDir, `${TOPIC}-0`)[kept], 'a batch');
-    disk.shorten(`${dataDir}/${TOPIC}-0/${file}`, position);
+    const { file, position } = defined(
+      storedBatches(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`)[kept],
+      'a batch',
+    );
+    disk.shorten(`${dataDir}/${DEFAULT_WORKLOAD_TOPIC}-0/${file}`, position);
   }
 
   /** Creates the topic, and sends a few records. The first replica leads. */
@@ -183,7 +186,11 @@ export class Drill {
     config: Readonly<Record<string, string | number | boolean>> = {},
   ): Promise<void> {
     this.#mayLoseRecords = config['unclean.leader.election.enable'] === true;
-    await this.client.admin.createTopic({ topic: TOPIC, assignment: [replicas], config });
+    await this.client.admin.createTopic({
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      assignment: [replicas],
+      config,
+    });
     await this.send(this.prng.integer(1, 5));
   }
 
@@ -191,9 +198,16 @@ export class Drill {
   async send(count = 1): Promise<void> {
     this.#producer ??= this.client.producer({ lingerMs: 0 });
     for (let left = count; left > 0; left--) {
-      const sent = this.#producer.send({ topic: TOPIC, value: `v${this.acknowledged}` });
+      const sent = this.#producer.send({
+        topic: DEFAULT_WORKLOAD_TOPIC,
+        value: `v${this.acknowledged}`,
+      });
       const { offset, leaderEpoch } = await this.within('a record is acknowledged', sent);
-      this.world.note('ack', `${TOPIC}-0`, `offset ${offset} in epoch ${leaderEpoch}`);
+      this.world.note(
+        'ack',
+        `${DEFAULT_WORKLOAD_TOPIC}-0`,
+        `offset ${offset} in epoch ${leaderEpoch}`,
+      );
       this.world.tally.acknowledged++;
       this.#checkReceipt(offset, leaderEpoch);
       this.#acknowledgedEnd = offset + 1;
@@ -222,23 +236,25 @@ export class Drill {
     await this.untilInSync(replicas.length);
     await this.send();
     await this.untilInSync(replicas.length);
-    failOnAnomalies(this.cluster.replicaDifferences(TOPIC, 0, this.#acknowledgedEnd));
+    failOnAnomalies(
+      this.cluster.replicaDifferences(DEFAULT_WORKLOAD_TOPIC, 0, this.#acknowledgedEnd),
+    );
   }
 
   /** Whether the broker has all acknowledged records on stable storage. */
   hasAllAcknowledged(id: number): boolean {
     const { disk, dataDir } = this.cluster.replica(id);
-    return durableEndOffset(disk, dataDir, `${TOPIC}-0`) >= this.#acknowledgedEnd;
+    return durableEndOffset(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`) >= this.#acknowledgedEnd;
   }
 
   /** Checks that the leader epoch in a producer's acknowledgement is that of the stored batch (P2). */
   #checkReceipt(offset: number, leaderEpoch: number): void {
     const { disk, dataDir } = this.cluster.replica(this.partition.leader);
-    const batch = storedBatches(disk, dataDir, `${TOPIC}-0`).find(
+    const batch = storedBatches(disk, dataDir, `${DEFAULT_WORKLOAD_TOPIC}-0`).find(
       ({ lastOffset }) => lastOffset >= offset,
     );
     const stored = batch && readBatchHeader(batch.bytes, 0).partitionLeaderEpoch;
-    assertInRun(
+    assertInSimulation(
       stored === leaderEpoch,
       `P2: offset ${offset} has epoch ${stored}, but its receipt says ${leaderEpoch}`,
     );
@@ -249,7 +265,7 @@ export class Drill {
       const { isr } = this.partition;
       for (const { id, epoch } of this.cluster.image.brokers.values()) {
         if (!isr.includes(id) || this.#mayLoseRecords || this.#wiped.has(epoch)) continue;
-        assertInRun(
+        assertInSimulation(
           this.hasAllAcknowledged(id),
           `P6: broker ${id} is in sync, but lacks acknowledged records`,
         );

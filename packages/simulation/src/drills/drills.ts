@@ -9,33 +9,33 @@ import { simulate } from '../cluster/run.ts';
 import { ARCHIVE_DRILLS } from './archive-drills.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
 import { CLOCK_DRILLS } from './clock-drills.ts';
-import { DAMAGE_DRILLS } from './damage-drills.ts';
+import { DISK_DAMAGE_DRILLS } from './damage-drills.ts';
 import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
 import { EXPIRY_DRILLS } from './expiry-drills.ts';
-import { FUTURE_DRILLS } from './future-drills.ts';
+import { FUTURE_TIMESTAMP_DRILLS } from './future-drills.ts';
 import { GROUP_DRILLS } from './group-drills.ts';
-import { MOVE_DRILLS } from './move-drills.ts';
+import { PARTITION_MOVE_DRILLS } from './move-drills.ts';
 import { MQTT_DRILLS } from './mqtt-drills.ts';
 import { MQTT_TAKEOVER_DRILLS } from './mqtt-takeover-drills.ts';
-import { QUIET_DRILLS } from './quiet-drills.ts';
+import { IDLE_PARTITION_DRILLS } from './quiet-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
 import { WORKER_DRILLS } from './worker-drills.ts';
 
 const SCRIPTS = [
   REPLICATION_DRILLS,
-  DAMAGE_DRILLS,
+  DISK_DAMAGE_DRILLS,
   QUORUM_DRILLS,
   CLIENT_DRILLS,
   GROUP_DRILLS,
-  MOVE_DRILLS,
+  PARTITION_MOVE_DRILLS,
   MQTT_DRILLS,
   MQTT_TAKEOVER_DRILLS,
   ARCHIVE_DRILLS,
-  QUIET_DRILLS,
+  IDLE_PARTITION_DRILLS,
   EXPIRY_DRILLS,
-  FUTURE_DRILLS,
+  FUTURE_TIMESTAMP_DRILLS,
   CLOCK_DRILLS,
   WORKER_DRILLS,
 ].flatMap((drills) => Object.entries(drills));

@@ -1,9 +1,9 @@
 /** Scripted gaps: all clocks jump together, and deletion by age must pause, end and catch up. */
 import { defined } from '@relevo/base/assert';
 import type { TopicConfig } from '@relevo/client';
-import { storedLog } from '../checkers/log-recorder.ts';
-import { assertInRun } from '../cluster/run.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { storedReplicaBatches } from '../checkers/log-recorder.ts';
+import { assertInSimulation } from '../cluster/run.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const HOUR_MS = 3_600_000;
@@ -80,10 +80,11 @@ async function fill(drill: Drill): Promise<void> {
   await drill.world.sleep(2_000);
 }
 
-const stored = ({ cluster }: Drill): number => storedLog(cluster.replica(1), `${TOPIC}-0`).length;
+const stored = ({ cluster }: Drill): number =>
+  storedReplicaBatches(cluster.replica(1), `${DEFAULT_WORKLOAD_TOPIC}-0`).length;
 
 function checkKept(drill: Drill, count = drill.acknowledged): void {
-  assertInRun(
+  assertInSimulation(
     stored(drill) >= count,
     `deleted during the pause: ${stored(drill)} of ${count} are left`,
   );
@@ -117,13 +118,13 @@ async function keepsAll(drill: Drill): Promise<void> {
   await producer.send({ topic: 'table', key: 'first', value: null });
   await admin.resetGroupOffsets({
     group: GROUP,
-    topics: [{ topic: TOPIC }],
+    topics: [{ topic: DEFAULT_WORKLOAD_TOPIC }],
     to: 'earliest',
     execute: true,
   });
   const { id: point } = await admin.backups.create();
   const table = (): { key: string | null }[] =>
-    storedLog(cluster.replica(1), 'table-0').flatMap(({ records }) => records);
+    storedReplicaBatches(cluster.replica(1), 'table-0').flatMap(({ records }) => records);
   await producer.send({ topic: 'table', key: 'second', value: 'v' });
   await drill.until('the table is compacted', () => table().length === 2);
   await admin.backups.create();
@@ -138,7 +139,7 @@ async function keepsAll(drill: Drill): Promise<void> {
   });
   const checkAll = async (isKept: boolean, what: string): Promise<void> => {
     const wrong = Object.entries(await kept()).filter(([, is]) => is !== isKept);
-    assertInRun(wrong.length === 0, `${what}: ${wrong.map(([name]) => name).join(', ')}`);
+    assertInSimulation(wrong.length === 0, `${what}: ${wrong.map(([name]) => name).join(', ')}`);
   };
   /** Makes compaction run although no tombstone is due. */
   const dirty = async (): Promise<void> => {
@@ -169,7 +170,7 @@ async function aheadAndBack(drill: Drill): Promise<void> {
   await jump(drill, -YEAR_MS);
   await stopFor(drill, 10 * DAY_MS);
   const { pausedMs } = defined(drill.cluster.image.lastRun, 'the last run');
-  assertInRun(pausedMs > 0, 'the last run was left in the future, so a gap went unnoticed');
+  assertInSimulation(pausedMs > 0, 'the last run was left in the future, so a gap went unnoticed');
 }
 
 /** The only controller is down when the clocks jump. */
@@ -236,7 +237,10 @@ async function olderLevel(drill: Drill): Promise<void> {
   await fill(drill);
   await jump(drill, YEAR_MS);
   checkKept(drill);
-  assertInRun(drill.cluster.image.lastRun === undefined, 'older nodes could not read this record');
+  assertInSimulation(
+    drill.cluster.image.lastRun === undefined,
+    'older nodes could not read this record',
+  );
   await endPause(drill);
   await untilLeft(drill, 0);
 }

@@ -1,8 +1,8 @@
 /** Scripted clocks that nobody outvotes: a follower's is ahead, or all are wrong for a moment and leave dates in the future. */
 import { defined } from '@relevo/base/assert';
-import { storedLog } from '../checkers/log-recorder.ts';
-import { assertInRun } from '../cluster/run.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { storedReplicaBatches } from '../checkers/log-recorder.ts';
+import { assertInSimulation } from '../cluster/run.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 /** Less than a day, so that deletion does not pause. */
@@ -29,7 +29,7 @@ const ALONE = { hasOneVoter: true, booted: [0], settings };
 const PAIR = { ...ALONE, booted: [0, 1] };
 const TIERED = { 'remote.storage.enable': true, 'local.retention.ms': 100, 'segment.ms': 1_000 };
 
-export const FUTURE_DRILLS: Readonly<Record<string, DrillScript>> = {
+export const FUTURE_TIMESTAMP_DRILLS: Readonly<Record<string, DrillScript>> = {
   'follower-ahead': { ...PAIR, run: followerAhead },
   'future-point': { ...ALONE, hasStore: true, run: futurePoint },
   'future-deletion': { ...ALONE, run: futureDeletion },
@@ -71,17 +71,20 @@ async function followerAhead(drill: Drill): Promise<void> {
   ] as const)
     await producer.send({ topic: 'table', key, value });
   const count = (topic: string): number =>
-    storedLog(cluster.replica(1), `${topic}-0`).flatMap(({ records }) => records).length;
+    storedReplicaBatches(cluster.replica(1), `${topic}-0`).flatMap(({ records }) => records).length;
   await drill.until('the follower has compacted', () => count('table') === 2);
 
   await setClock(drill, 1, ERROR_MS);
-  assertInRun(
-    count(TOPIC) === drill.acknowledged,
+  assertInSimulation(
+    count(DEFAULT_WORKLOAD_TOPIC) === drill.acknowledged,
     'the follower has deleted records by its own clock',
   );
-  assertInRun(count('table') === 2, 'the follower has dropped a tombstone by its own clock');
+  assertInSimulation(count('table') === 2, 'the follower has dropped a tombstone by its own clock');
   await setClock(drill, 0, ERROR_MS);
-  await drill.until('the follower deletes too', () => count(TOPIC) === 0 && count('table') === 1);
+  await drill.until(
+    'the follower deletes too',
+    () => count(DEFAULT_WORKLOAD_TOPIC) === 0 && count('table') === 1,
+  );
 }
 
 /** The controller never runs for as long as the point lives. */
@@ -95,13 +98,13 @@ async function futurePoint(drill: Drill): Promise<void> {
   await restart(drill);
   const last = await backups.create();
   const { points } = await backups.list();
-  assertInRun(points.at(-1)?.id === last.id, 'the latest point is not the last one made');
-  assertInRun(cluster.image.points.has(id), 'the point has expired early');
+  assertInSimulation(points.at(-1)?.id === last.id, 'the latest point is not the last one made');
+  assertInSimulation(cluster.image.points.has(id), 'the point has expired early');
   for (let round = 0; round < 3; round++) {
     await world.sleep(LIFETIME_MS / 2);
     await restart(drill);
   }
-  assertInRun(!cluster.image.points.has(id), 'the point from the future does not expire');
+  assertInSimulation(!cluster.image.points.has(id), 'the point from the future does not expire');
 }
 
 /** To a clock that is behind, a right date lies in the future too. */
@@ -112,7 +115,7 @@ async function futureDeletion(drill: Drill): Promise<void> {
   await client.admin.deleteTopic('right');
   await setClock(drill, 0, -ERROR_MS);
   await setClock(drill, 0, 0);
-  assertInRun(
+  assertInSimulation(
     cluster.image.hiddenTopics.size === 1,
     'a clock that was behind has purged a topic early',
   );
@@ -120,14 +123,17 @@ async function futureDeletion(drill: Drill): Promise<void> {
   await client.admin.deleteTopic('ahead');
   await setClock(drill, 0, 0);
   await world.sleep(LIFETIME_MS);
-  assertInRun(cluster.image.hiddenTopics.size === 0, 'the topic from the future is not purged');
+  assertInSimulation(
+    cluster.image.hiddenTopics.size === 0,
+    'the topic from the future is not purged',
+  );
 }
 
 /** The log starts with records that its leader has stamped while its clock was ahead. */
 async function futureRecords(drill: Drill, config: Partial<typeof TIERED>): Promise<void> {
   const { world, cluster, client } = drill;
   const start = async (): Promise<number | undefined> =>
-    (await client.admin.listOffsets({ topic: TOPIC, at: 'earliest' }))[0]?.offset;
+    (await client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC, at: 'earliest' }))[0]?.offset;
   const setClocks = (aheadMs: number): Promise<unknown> =>
     Promise.all([0, 1].map((id) => setClock(drill, id, aheadMs)));
   await setClocks(ERROR_MS);
@@ -142,19 +148,19 @@ async function futureRecords(drill: Drill, config: Partial<typeof TIERED>): Prom
   await setClocks(0);
   await drill.send();
   await world.sleep(LIFETIME_MS - 2 * WATCH_MS);
-  assertInRun((await start()) === 0, 'records from the future have expired early');
+  assertInSimulation((await start()) === 0, 'records from the future have expired early');
   await world.sleep(2 * WATCH_MS);
-  assertInRun(
+  assertInSimulation(
     (await start()) === dated,
     'retention does not delete just the records from the future',
   );
   await world.sleep(2 * LIFETIME_MS);
-  assertInRun(
+  assertInSimulation(
     (await start()) === dated + 1,
     'retention has stopped behind records from the future',
   );
-  const kept = storedLog(cluster.replica(1), `${TOPIC}-0`);
-  assertInRun(kept.length === 0, 'the follower keeps the records from the future');
+  const kept = storedReplicaBatches(cluster.replica(1), `${DEFAULT_WORKLOAD_TOPIC}-0`);
+  assertInSimulation(kept.length === 0, 'the follower keeps the records from the future');
 }
 
 /** The broker that began the back-off is gone when the clock is back. */
@@ -173,7 +179,7 @@ async function futureBackoff(drill: Drill): Promise<void> {
   cluster.process(0).clock.wallOffsetMs = 0;
   await drill.boot(0);
   await drill.within('the back-off from the future ends', jobs.next());
-  assertInRun(world.nowMs - releasedMs >= WATCH_MS, 'the back-off has ended early');
+  assertInSimulation(world.nowMs - releasedMs >= WATCH_MS, 'the back-off has ended early');
 }
 
 async function futureTick(drill: Drill): Promise<void> {
@@ -188,7 +194,7 @@ async function futureTick(drill: Drill): Promise<void> {
   await setClock(drill, 0, 0);
   const before = await written();
   await drill.world.sleep(WATCH_MS);
-  assertInRun((await written()) === before, 'the schedule repeats ticks');
+  assertInSimulation((await written()) === before, 'the schedule repeats ticks');
   const [schedule] = await admin.schedules.list();
-  assertInRun(schedule?.problem !== undefined, 'the schedule waits in silence');
+  assertInSimulation(schedule?.problem !== undefined, 'the schedule waits in silence');
 }

@@ -1,8 +1,8 @@
 /** Drills of group coordinators, with members of the classic protocol. */
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const OFFSETS = '__consumer_offsets';
@@ -35,7 +35,11 @@ async function connectTwo(drill: Drill): Promise<readonly [KafkaGroup, KafkaGrou
   const connect = async (name: string): Promise<KafkaGroup> => {
     const timeouts = { sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 10_000 };
     const client = clients.connect(name, { requestTimeoutsMs: [5_000] });
-    const group = new KafkaGroup(client, { group: 'billing', topic: TOPIC, ...timeouts });
+    const group = new KafkaGroup(client, {
+      group: 'billing',
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      ...timeouts,
+    });
     await commit(drill, group, 1);
     return group;
   };
@@ -58,7 +62,10 @@ async function unawareCoordinator(drill: Drill): Promise<void> {
   disk.capacityBytes = disk.usedBytes;
   await commit(drill, other, 2);
   const offsets = await one.committed([0]);
-  assertInRun(offsets?.get(0) !== 1, 'P7: a replaced coordinator has returned an old offset');
+  assertInSimulation(
+    offsets?.get(0) !== 1,
+    'P7: a replaced coordinator has returned an old offset',
+  );
 }
 
 /** A group coordinator is isolated while a rebalance is due to end. The rebalance must end once it is reconnected. */
@@ -83,7 +90,10 @@ async function unwrittenAssignment(drill: Drill): Promise<void> {
   await drill.until('it is out of sync', () => drill.partitionOf(OFFSETS).isr.length < 3);
   const join = async (member: KafkaGroup): Promise<void> => {
     for (let attempt = 0; attempt < 3; attempt++)
-      assertInRun((await member.join()) === undefined, 'G1: a member got an unwritten assignment');
+      assertInSimulation(
+        (await member.join()) === undefined,
+        'G1: a member got an unwritten assignment',
+      );
   };
   await Promise.all(members.map(join));
 }

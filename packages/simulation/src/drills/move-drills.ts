@@ -4,9 +4,13 @@ import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
-import { assertInRun } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { assertInSimulation } from '../cluster/run.ts';
+import {
+  LIVENESS_TIMEOUT_MS,
+  addressOf,
+  simulatedBrokerHost,
+} from '../cluster/simulated-cluster.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 /** With this long session, a broker that is cut off from the controller goes on leading. */
@@ -15,7 +19,7 @@ const CANCEL: readonly number[] = [];
 
 type Move = (replicas: readonly number[], through?: number) => Promise<ErrorCode>;
 
-export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
+export const PARTITION_MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'removed-and-added': { ...withMoves(removedAndAdded), settings: LONG_TIMEOUTS },
   'early-new-replica': { ...withMoves(earlyNewReplica), settings: LONG_TIMEOUTS },
   'interrupted-deletion': withMoves(interruptedDeletion),
@@ -40,7 +44,7 @@ function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScrip
       const channels = drill.cluster.addresses.map((address) => transport.dial(address));
       await run(drill, async (replicas, through = 0) => {
         const request = alterMovesRequest({
-          partitions: [{ topic: TOPIC, partition: 0, replicas }],
+          partitions: [{ topic: DEFAULT_WORKLOAD_TOPIC, partition: 0, replicas }],
         });
         const channel = defined(channels[through], 'the broker');
         const answer = await channel.call(MovesService.alterMoves, request, {
@@ -109,7 +113,10 @@ async function lateCancel(drill: Drill, move: Move): Promise<void> {
   await drill.untilInSync(2);
   await drill.kill(1);
   await drill.send();
-  assertInRun((await move(CANCEL)) !== 'NONE', 'M1: a cancel has removed the only complete copy');
+  assertInSimulation(
+    (await move(CANCEL)) !== 'NONE',
+    'M1: a cancel has removed the only complete copy',
+  );
   await drill.boot(1, 2);
   await drill.until('the move is done', () => drill.partition.replicas.length === 2);
   await drill.untilFullyReplicated();
@@ -125,7 +132,7 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
   await move(CANCEL);
   frozen.resume();
   await late;
-  assertInRun(
+  assertInSimulation(
     drill.partition.replicas.join() === '1',
     'K9: a move has started after its cancellation',
   );
@@ -139,7 +146,10 @@ async function moveIntoOneRack(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1, 2], { 'min.insync.racks': 2 });
   await move([1, 0]);
   await drill.world.sleep(2_000);
-  assertInRun(drill.partition.isr.includes(2), 'Z2: a move has left the partition in one rack');
+  assertInSimulation(
+    drill.partition.isr.includes(2),
+    'Z2: a move has left the partition in one rack',
+  );
   await drill.untilFullyReplicated();
 }
 
@@ -155,7 +165,7 @@ async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
   const channel = (await drill.world.boot('elector')).transport.dial(addressOf(0));
   await removeUnaware(drill, async () => {
     await move([0, 2, 1]);
-    const election = { topic: TOPIC, partitions: [] };
+    const election = { topic: DEFAULT_WORKLOAD_TOPIC, partitions: [] };
     await channel.call(AdminService.electPreferredLeaders, election, {
       deadlineMs: LIVENESS_TIMEOUT_MS,
     });
@@ -178,8 +188,8 @@ async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
 /** Cuts off the leader, broker 1, and calls `remove` to take its replica away. It must report no stale end offset. */
 async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Promise<void> {
   const { world, cluster } = drill;
-  const repair = world.cut(hostOf(1), [hostOf(0), 'client']);
-  world.network.breakConnections('client', hostOf(1));
+  const repair = world.cut(simulatedBrokerHost(1), [simulatedBrokerHost(0), 'client']);
+  world.network.breakConnections('client', simulatedBrokerHost(1));
   await remove();
   const sent = drill.send();
   for (let left = 30; left > 0; left--) {

@@ -1,17 +1,17 @@
 /** Drills of MQTT's coordinators. */
 import { defined } from '@relevo/base/assert';
-import { groupPartition } from '@relevo/domain/groups-topic';
-import { storedLog } from '../checkers/log-recorder.ts';
-import { assertInRun } from '../cluster/run.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
+import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
+import { storedReplicaBatches } from '../checkers/log-recorder.ts';
+import { assertInSimulation } from '../cluster/run.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { MqttDevice } from '../workloads/mqtt/mqtt-device.ts';
 import { MqttLink } from '../workloads/mqtt/mqtt-link.ts';
 import { MQTT_SETTINGS, mqttAddressOf, mqttContext } from '../workloads/mqtt/mqtt-workload.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const SESSIONS = '__relevo_mqtt_sessions';
-const settings = { ...MQTT_SETTINGS, 'mqtt.topics': `state=${TOPIC}` };
+const settings = { ...MQTT_SETTINGS, 'mqtt.topics': `state=${DEFAULT_WORKLOAD_TOPIC}` };
 
 export const MQTT_DRILLS: Readonly<Record<string, DrillScript>> = {
   'lagging-retained': { settings, run: laggingRetained },
@@ -58,7 +58,7 @@ async function laggingRetained(drill: Drill): Promise<void> {
   await drill.world.sleep(300).then(repair);
   const { received } = defined(device.actor.stage.history.sessions[0], 'the session');
   await drill.until('the retained message arrives', () => received.length > 0);
-  assertInRun(received[0]?.payload === 'new', 'D5: the lamp gets the old value');
+  assertInSimulation(received[0]?.payload === 'new', 'D5: the lamp gets the old value');
 }
 
 /**
@@ -70,7 +70,7 @@ async function unansweredConnect(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([0, 1, 2]);
   const { actor } = await connect(drill, 'first', 0);
-  const shard = `${SESSIONS}-${groupPartition('lamp', cluster.partitions(SESSIONS).length)}`;
+  const shard = `${SESSIONS}-${coordinatorPartitionOfGroup('lamp', cluster.partitions(SESSIONS).length)}`;
   const { broker: coordinator, logEndOffset } = defined(cluster.leaderOf(shard), 'the coordinator');
   const frozen = (coordinator + 1) % 3;
   const will = { topic: 'state', payload: 'gone' };
@@ -86,16 +86,17 @@ async function unansweredConnect(drill: Drill): Promise<void> {
   );
   link.close('silently');
   cluster.process(frozen).pause();
-  world.network.breakConnections(hostOf(frozen), hostOf(coordinator));
+  world.network.breakConnections(simulatedBrokerHost(frozen), simulatedBrokerHost(coordinator));
   await connect(drill, 'lamp', coordinator);
   cluster.process(frozen).resume();
   // Wait until the keep-alive of the device's first connection has expired.
   await world.sleep(4_000);
-  const records = storedLog(cluster.replica(coordinator), `${TOPIC}-0`).flatMap(
-    (batch) => batch.records,
-  );
+  const records = storedReplicaBatches(
+    cluster.replica(coordinator),
+    `${DEFAULT_WORKLOAD_TOPIC}-0`,
+  ).flatMap((batch) => batch.records);
   const { length } = records.filter(({ value }) => value === will.payload);
-  assertInRun(length === 1, `D6: one will is due, and the log has ${length} of it`);
+  assertInSimulation(length === 1, `D6: one will is due, and the log has ${length} of it`);
 }
 
 /** Creates the topic on a broker that does not coordinate the session of `lamp`, and connects that device there. */
@@ -104,7 +105,7 @@ async function connectApart(
 ): Promise<{ lamp: MqttDevice; coordinator: number; leader: number }> {
   const { cluster } = drill;
   await connect(drill, 'first', 0);
-  const shard = `${SESSIONS}-${groupPartition('lamp', cluster.partitions(SESSIONS).length)}`;
+  const shard = `${SESSIONS}-${coordinatorPartitionOfGroup('lamp', cluster.partitions(SESSIONS).length)}`;
   const { broker: coordinator } = defined(cluster.leaderOf(shard), 'the coordinator');
   const leader = (coordinator + 1) % 3;
   await drill.createTopic([leader]);
@@ -121,7 +122,10 @@ async function unstoredDelivery(drill: Drill): Promise<void> {
   const repair = drill.cut(coordinator, leader);
   sender.publish({ name: 'state', payload: 'on', qos: 1, retain: false });
   await drill.world.sleep(400);
-  assertInRun(received.length === 0, 'D2: lamp gets a message whose packet id is not stored');
+  assertInSimulation(
+    received.length === 0,
+    'D2: lamp gets a message whose packet id is not stored',
+  );
   repair();
   await drill.until('the message arrives', () => received.length > 0);
 }
@@ -130,16 +134,16 @@ async function unstoredDelivery(drill: Drill): Promise<void> {
 async function repeatedOutbox(drill: Drill): Promise<void> {
   const { lamp, coordinator, leader } = await connectApart(drill);
   const copies = (): number =>
-    storedLog(drill.cluster.replica(leader), `${TOPIC}-0`)
+    storedReplicaBatches(drill.cluster.replica(leader), `${DEFAULT_WORKLOAD_TOPIC}-0`)
       .flatMap((batch) => batch.records)
       .filter(({ key }) => key === 'state').length;
   lamp.publish({ name: 'state', payload: 'on', qos: 2, retain: false });
-  const before = drill.cluster.leaderOf(`${TOPIC}-0`)?.logEndOffset;
+  const before = drill.cluster.leaderOf(`${DEFAULT_WORKLOAD_TOPIC}-0`)?.logEndOffset;
   await drill.until(
     'it is written',
-    () => drill.cluster.leaderOf(`${TOPIC}-0`)?.logEndOffset !== before,
+    () => drill.cluster.leaderOf(`${DEFAULT_WORKLOAD_TOPIC}-0`)?.logEndOffset !== before,
   );
   await drill.kill(coordinator);
   await drill.world.sleep(8_000);
-  assertInRun(copies() === 1, `D2: a message with QoS 2 is ${copies()} times in the log`);
+  assertInSimulation(copies() === 1, `D2: a message with QoS 2 is ${copies()} times in the log`);
 }

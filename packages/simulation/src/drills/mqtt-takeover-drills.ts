@@ -3,17 +3,20 @@ import { Buffer } from 'node:buffer';
 import type { Socket } from '@relevo/base/ports';
 import { generate, parser } from 'mqtt-packet';
 import type { IConnectPacket, Packet, QoS } from 'mqtt-packet';
-import { storedLog } from '../checkers/log-recorder.ts';
-import { assertInRun } from '../cluster/run.ts';
+import { storedReplicaBatches } from '../checkers/log-recorder.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { MQTT_SETTINGS, mqttAddressOf } from '../workloads/mqtt/mqtt-workload.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 /** Broker ids: a device connects to FIRST, and then reconnects to NEXT. LEADER leads the topic's partition. */
 const [NEXT, FIRST, LEADER] = [0, 1, 2];
 /** How long a drill waits for late effects. It is longer than a coordinator waits for a silent broker. */
 const AFTERMATH_MS = 8_000;
-const stage = { hasOneVoter: true, settings: { ...MQTT_SETTINGS, 'mqtt.topics': `#=${TOPIC}` } };
+const stage = {
+  hasOneVoter: true,
+  settings: { ...MQTT_SETTINGS, 'mqtt.topics': `#=${DEFAULT_WORKLOAD_TOPIC}` },
+};
 
 export const MQTT_TAKEOVER_DRILLS: Readonly<Record<string, DrillScript>> = {
   'frozen-publish': { ...stage, run: frozenPublish },
@@ -107,7 +110,7 @@ async function lateConnect(drill: Drill): Promise<void> {
   await drill.world.sleep(2_000);
   for (const link of late) link.destroy();
   await checkEnds(drill, devices, 'online');
-  assertInRun(
+  assertInSimulation(
     links.every(({ got }) => !got.includes('end')),
     'D10: a late CONNECT has taken a session',
   );
@@ -164,11 +167,12 @@ function announce(
 
 async function checkEnds(drill: Drill, devices: readonly Device[], end: string): Promise<void> {
   await drill.world.sleep(AFTERMATH_MS);
-  const log = storedLog(drill.cluster.replica(LEADER), `${TOPIC}-0`).flatMap(
-    ({ records }) => records,
-  );
+  const log = storedReplicaBatches(
+    drill.cluster.replica(LEADER),
+    `${DEFAULT_WORKLOAD_TOPIC}-0`,
+  ).flatMap(({ records }) => records);
   for (const { name } of devices) {
     const states = log.flatMap(({ key, value }) => (key === name ? value : [])).join(' ');
-    assertInRun(states.endsWith(end), `D10: ${name} has the states "${states}"`);
+    assertInSimulation(states.endsWith(end), `D10: ${name} has the states "${states}"`);
   }
 }

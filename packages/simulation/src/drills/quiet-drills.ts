@@ -1,10 +1,10 @@
 /** Scripted failures of idle replicas, which have closed their files (invariant L7). */
 import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
-import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
-import { assertInRun } from '../cluster/run.ts';
+import { isIdleWithClosedFiles, openReplicasOnBroker } from '../checkers/quiet-checker.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/idle-replica-damage.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const REPLICAS = [1, 2, 0];
@@ -14,7 +14,7 @@ const STAGE = {
   settings: { 'replica.quiet.ms': '500', 'log.retention.check.interval.ms': '200' },
 };
 
-export const QUIET_DRILLS: Readonly<Record<string, DrillScript>> = {
+export const IDLE_PARTITION_DRILLS: Readonly<Record<string, DrillScript>> = {
   'quiet-append': { ...STAGE, run: appendAfterDamage },
   'quiet-successor': { ...STAGE, run: (drill) => failoverAfterDamage(drill, 2) },
   'quiet-follower': { ...STAGE, run: (drill) => failoverAfterDamage(drill, 0) },
@@ -28,13 +28,13 @@ export const QUIET_DRILLS: Readonly<Record<string, DrillScript>> = {
 
 const replicaOn = ({ cluster }: Drill, id: number): Partition =>
   defined(
-    replicasOn(cluster, id).find(({ topic }) => topic === TOPIC),
+    openReplicasOnBroker(cluster, id).find(({ topic }) => topic === DEFAULT_WORKLOAD_TOPIC),
     `the replica on broker ${id}`,
   );
 
 const untilClosed = (drill: Drill): Promise<void> =>
   drill.until('all replicas have closed their files', () =>
-    REPLICAS.every((id) => hasClosedFiles(replicaOn(drill, id))),
+    REPLICAS.every((id) => isIdleWithClosedFiles(replicaOn(drill, id))),
   );
 
 async function damageWhileQuiet(drill: Drill, id: number): Promise<void> {
@@ -84,11 +84,14 @@ async function newCopyWhileCutOff(drill: Drill): Promise<void> {
   damageIdleReplica(drill.cluster, 2, replicaOn(drill, 2), 'lost directory', drill.prng);
   await drill.untilInSync(2);
   await drill.until('the new copy is usable', () => {
-    const topic = drill.cluster.image.topicsByName.get(TOPIC);
+    const topic = drill.cluster.image.topicsByName.get(DEFAULT_WORKLOAD_TOPIC);
     return topic?.partitions[0]?.offline.length === 0;
   });
   await drill.world.sleep(2_000);
-  assertInRun(!drill.partition.isr.includes(2), 'P4: a replica with an empty log is in sync');
+  assertInSimulation(
+    !drill.partition.isr.includes(2),
+    'P4: a replica with an empty log is in sync',
+  );
   heal();
   await drill.untilFullyReplicated();
 }

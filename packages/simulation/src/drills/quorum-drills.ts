@@ -1,7 +1,7 @@
 /** Drills of the controllers' quorum. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { addressOf } from '../cluster/simulated-cluster.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -31,7 +31,7 @@ async function deafController(drill: Drill): Promise<void> {
   const [leader, ...others] = drill.roles();
   drill.cluster.isolate(leader, { out: false, into: true });
   await drill.world.sleep(CUT_MS);
-  assertInRun(
+  assertInSimulation(
     drill.quorum(leader).controllerId !== leader,
     `no-majority: node ${leader} still leads`,
   );
@@ -46,7 +46,7 @@ async function deafVoter(drill: Drill): Promise<void> {
   await drill.world.sleep(CUT_MS);
   repair();
   await drill.world.sleep(CUT_MS);
-  assertInRun(
+  assertInSimulation(
     drill.quorum(leader).term === term,
     `needless-election: node ${deaf} ended term ${term}`,
   );
@@ -103,7 +103,10 @@ async function slowFirstCommit(drill: Drill): Promise<void> {
   await world.sleep(1_000);
   cluster.process(follower).disk.unhang();
   const [{ status }] = await drill.within('the new controller answers', answers);
-  assertInRun(status === 'rejected', 'K3: the new controller does not know a committed topic');
+  assertInSimulation(
+    status === 'rejected',
+    'K3: the new controller does not know a committed topic',
+  );
 }
 
 /** The leader dies, and the election needs the vote of a learner that has not heard of its promotion. */
@@ -131,7 +134,7 @@ async function unsyncedMajority(drill: Drill): Promise<void> {
   for (const id of [leader, follower]) drill.hangDisk(id);
   const created = drill.createTopic([0, 1, 2]);
   await drill.world.sleep(300);
-  assertInRun(
+  assertInSimulation(
     drill.quorum(leader).committedIndex === committedIndex,
     'K2: an entry is committed, but is on one disk only',
   );
@@ -159,7 +162,7 @@ async function earlyInternalTopic(drill: Drill): Promise<void> {
   await drill.boot(2);
   await internalTopics.ensure(topic);
   const count = internalTopics.find(topic.name)?.partitions[0]?.replicas.length;
-  assertInRun(count === 3, `too-few-replicas: the topic has ${count} of 3`);
+  assertInSimulation(count === 3, `too-few-replicas: the topic has ${count} of 3`);
 }
 
 /** Decommissioning a node removes it from the quorum. Cancelling that must make it a voter again. */

@@ -1,7 +1,7 @@
 /** Drills of truncation, in-sync sets, elections and disks. */
 import { messageOf } from '@relevo/base/errors';
-import { assertInRun } from '../cluster/run.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { assertInSimulation } from '../cluster/run.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 const HAND_BACK_MS = 1_000;
@@ -92,7 +92,7 @@ async function unreplicatedTail(drill: Drill): Promise<void> {
     (line) => line.level === 'error' || line.event === 'truncated to follow the leader',
     30_000,
   );
-  assertInRun(level !== 'error', `P5: instead of a truncation, a broker logged: ${event}`);
+  assertInSimulation(level !== 'error', `P5: instead of a truncation, a broker logged: ${event}`);
   await drill.untilFullyReplicated();
 }
 
@@ -159,7 +159,10 @@ async function gaveWay(drill: Drill): Promise<void> {
   repair();
   drill.wipeDisk(1);
   await drill.boot(1);
-  assertInRun(drill.partition.leader !== -1, 'liveness: the only intact replica does not lead');
+  assertInSimulation(
+    drill.partition.leader !== -1,
+    'liveness: the only intact replica does not lead',
+  );
   await sent;
   await drill.untilFullyReplicated();
 }
@@ -173,7 +176,9 @@ async function twoShortLogs(drill: Drill): Promise<void> {
   for (const id of cluster.ids) await drill.kill(id);
   for (const id of [1, 2]) drill.shortenLog(id);
   // The producer is not idempotent, because the shortened logs would refuse its sequence number.
-  const sent = drill.client.producer({ idempotent: false }).send({ topic: TOPIC, value: 'new' });
+  const sent = drill.client
+    .producer({ idempotent: false })
+    .send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'new' });
   const outcome = sent.then(
     ({ offset }) => offset,
     () => Infinity,
@@ -184,7 +189,7 @@ async function twoShortLogs(drill: Drill): Promise<void> {
   const offset = await drill.within('the record has an outcome', outcome);
   await world.sleep(2_000);
   const isKept = offset >= acknowledged && cluster.ids.every((id) => drill.hasAllAcknowledged(id));
-  assertInRun(isKept, 'lost-write: the intact replica has followed those with short logs');
+  assertInSimulation(isKept, 'lost-write: the intact replica has followed those with short logs');
   await drill.untilFullyReplicated();
 }
 
@@ -205,7 +210,10 @@ async function withOutsider(
   await drill.boot(2);
   await drill.untilInSync(3);
   const isKept = cluster.ids.every((id) => drill.hasAllAcknowledged(id));
-  assertInRun(isKept, 'lost-write: the intact replicas have followed the one with a short log');
+  assertInSimulation(
+    isKept,
+    'lost-write: the intact replicas have followed the one with a short log',
+  );
   await drill.untilFullyReplicated();
 }
 
@@ -215,7 +223,9 @@ async function readerAhead(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2]);
   await drill.send(3);
   const { acknowledged } = drill;
-  const records = client.consumer({ topics: [TOPIC], from: 'earliest' })[Symbol.asyncIterator]();
+  const records = client
+    .consumer({ topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' })
+    [Symbol.asyncIterator]();
   for (let left = acknowledged; left > 0; left--)
     await drill.within('a record is read', records.next());
   const outcome = records.next().then(
@@ -229,7 +239,7 @@ async function readerAhead(drill: Drill): Promise<void> {
   await drill.boot(2);
   await drill.untilFullyReplicated();
   const got = await drill.within('the consumer goes on', outcome);
-  assertInRun(
+  assertInSimulation(
     got === `offset ${acknowledged}`,
     `instead of the next record, the consumer got ${got}`,
   );
@@ -245,7 +255,7 @@ async function handBack(drill: Drill): Promise<void> {
   const joinedMs = drill.world.nowMs;
   await drill.untilLedBy(1);
   const afterMs = Math.round(drill.world.nowMs - joinedMs);
-  assertInRun(
+  assertInSimulation(
     afterMs > 0.9 * HAND_BACK_MS,
     `early-hand-back: it leads after ${afterMs} ms in sync`,
   );
@@ -257,7 +267,10 @@ async function deafLeader(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
   const repair = drill.cluster.isolate(1, { out: false, into: true });
   await drill.world.sleep(3_000);
-  assertInRun(drill.partition.leader !== 1, 'liveness: a broker that hears nobody still leads');
+  assertInSimulation(
+    drill.partition.leader !== 1,
+    'liveness: a broker that hears nobody still leads',
+  );
   repair();
   await drill.untilFullyReplicated();
 }
@@ -280,12 +293,14 @@ async function failedJournalSync(drill: Drill): Promise<void> {
   await drill.createTopic([1]);
   // A log gets segments of its own when it outgrows the limit for young ones.
   const value = 'x'.repeat(YOUNG_BYTES);
-  await drill.client.producer({ compression: 'none' }).send({ topic: TOPIC, value });
+  await drill.client
+    .producer({ compression: 'none' })
+    .send({ topic: DEFAULT_WORKLOAD_TOPIC, value });
   await drill.send(3);
   drill.world.note('fault', 'broker-1', 'the next sync of the journal fails');
   drill.cluster.process(1).disk.fail({ operation: 'datasync', path: /journal/ });
   await drill.send();
-  assertInRun(
+  assertInSimulation(
     drill.hasAllAcknowledged(1),
     'P6: a record was acknowledged after its sync had failed',
   );
@@ -298,9 +313,11 @@ async function lastSegment(drill: Drill): Promise<void> {
   await drill.createTopic([1], { 'retention.ms': 1_500, 'segment.ms': 500 });
   await world.sleep(700);
   world.note('fault', 'broker-1', 'the syncs of the log hang');
-  cluster.process(1).disk.hang(new RegExp(TOPIC));
+  cluster.process(1).disk.hang(new RegExp(DEFAULT_WORKLOAD_TOPIC));
   // Do not use `drill.send`, which checks the receipt: the record may have expired by then.
-  const sent = drill.client.producer().send({ topic: TOPIC, value: 'begins a segment' });
+  const sent = drill.client
+    .producer()
+    .send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'begins a segment' });
   await world.sleep(1_200);
   await cluster.process(1).kill({ unsynced: 'lose' });
   cluster.process(1).disk.unhang();
@@ -317,16 +334,19 @@ async function fullDisk(drill: Drill): Promise<void> {
   disk.capacityBytes = disk.usedBytes + 1.25 * RESERVE_BYTES;
   await drill.boot(1);
   const producer = drill.client.producer({ deliveryTimeoutMs: 3_000, compression: 'none' });
-  const record = { topic: TOPIC, value: 'x'.repeat(RESERVE_BYTES / 16) };
+  const record = { topic: DEFAULT_WORKLOAD_TOPIC, value: 'x'.repeat(RESERVE_BYTES / 16) };
   const [last] = (
     await Promise.allSettled(Array.from({ length: 24 }, () => producer.send(record)))
   ).slice(-1);
-  assertInRun(
+  assertInSimulation(
     last?.status === 'rejected',
     'no-reserve: more was acknowledged than the disk can hold',
   );
   const freeBytes = disk.capacityBytes - disk.usedBytes;
-  assertInRun(freeBytes > 0.9 * RESERVE_BYTES, `no-reserve: only ${freeBytes} bytes are free`);
+  assertInSimulation(
+    freeBytes > 0.9 * RESERVE_BYTES,
+    `no-reserve: only ${freeBytes} bytes are free`,
+  );
   await drill.kill(1);
   await drill.boot(1);
   disk.capacityBytes *= 10;

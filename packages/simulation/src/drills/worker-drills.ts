@@ -3,9 +3,9 @@ import { defined } from '@relevo/base/assert';
 import type { Channel, StreamEvents, Transport } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { addressOf } from '../cluster/simulated-cluster.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -48,7 +48,7 @@ interface WorkerOptions {
 /** A planned move must not cost a job, although all the worker's metadata comes from a broker that is cut off. */
 async function staleWorker(drill: Drill): Promise<void> {
   const starts = await moveUnderStaleWorker(drill, { informant: 2 });
-  assertInRun(
+  assertInSimulation(
     starts.every(({ by, signal }) => by === 'one' && !signal.aborted),
     'S8: a worker has lost a job in a planned move',
   );
@@ -58,11 +58,11 @@ async function staleWorker(drill: Drill): Promise<void> {
 async function staleOlderWorker(drill: Drill): Promise<void> {
   const starts = await moveUnderStaleWorker(drill, { informant: 2, isOlder: true });
   const stopped = starts.filter(({ signal }) => signal.aborted).map(({ partition }) => partition);
-  assertInRun(
+  assertInSimulation(
     stopped.join() === '0',
     `S8: the jobs of partitions [${stopped.join()}] were stopped`,
   );
-  assertInRun(starts.length === 3, 'liveness: the other worker has not got the job');
+  assertInSimulation(starts.length === 3, 'liveness: the other worker has not got the job');
 }
 
 async function moveUnderStaleWorker(drill: Drill, options: WorkerOptions): Promise<Start[]> {
@@ -79,7 +79,7 @@ async function unawareLeader(drill: Drill): Promise<void> {
   await createQueue(drill, [1, 2], [0, 2]);
   const starts = await startBothJobs(drill, { informant: 1 });
   await drill.client.admin.moves.start({
-    partitions: [{ topic: TOPIC, partition: 0, replicas: [2, 1] }],
+    partitions: [{ topic: DEFAULT_WORKLOAD_TOPIC, partition: 0, replicas: [2, 1] }],
   });
   drill.cut(1, 0);
   await drill.client.admin.electLeaders();
@@ -116,7 +116,7 @@ async function steppingWorker(drill: Drill): Promise<void> {
   for (const stepMs of [800, 800, 800, 800, 6_000, 2_500, 2_500, 2_500, 800, 800, 800])
     await step(stepMs);
   const isRunning = (): boolean => starts.some(({ signal }) => !signal.aborted);
-  assertInRun(
+  assertInSimulation(
     !starts.some(({ signal }) => signal.aborted),
     'a blocked worker has dropped its jobs',
   );
@@ -124,7 +124,10 @@ async function steppingWorker(drill: Drill): Promise<void> {
   const cutMs = world.nowMs;
   world.cut('one', drill.cluster.hosts);
   while (isRunning()) {
-    assertInRun(world.nowMs - cutMs < 2_500, 'S8: a worker that is cut off goes on with its jobs');
+    assertInSimulation(
+      world.nowMs - cutMs < 2_500,
+      'S8: a worker that is cut off goes on with its jobs',
+    );
     await step(stepMs);
   }
 }
@@ -136,15 +139,20 @@ async function createQueue(
   coordinators: readonly number[],
 ): Promise<void> {
   const { admin } = drill.client;
-  await admin.createTopic({ topic: TOPIC, assignment: [replicas, replicas] });
-  const topics = [{ topic: TOPIC }];
+  await admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [replicas, replicas] });
+  const topics = [{ topic: DEFAULT_WORKLOAD_TOPIC }];
   await admin.queues.reset({ group: QUEUE, topics, to: 'earliest', execute: true });
   const partitions = COORDINATORS.map((topic) => ({ topic, partition: 0, replicas: coordinators }));
   await admin.moves.start({ partitions });
   await drill.until('the coordinators have moved', () =>
     COORDINATORS.every((topic) => drill.partitionOf(topic).replicas.length === 2),
   );
-  const jobs = [0, 1].map((partition) => ({ topic: TOPIC, partition, key: 'key', value: 'job' }));
+  const jobs = [0, 1].map((partition) => ({
+    topic: DEFAULT_WORKLOAD_TOPIC,
+    partition,
+    key: 'key',
+    value: 'job',
+  }));
   await drill.client.producer().send(jobs);
   drill.world.tally.acknowledged += jobs.length;
 }
@@ -156,7 +164,9 @@ async function cutOffAndWait(drill: Drill, id: number): Promise<void> {
 }
 
 async function moveLeader(drill: Drill, replicas: readonly number[]): Promise<void> {
-  await drill.client.admin.moves.start({ partitions: [{ topic: TOPIC, partition: 0, replicas }] });
+  await drill.client.admin.moves.start({
+    partitions: [{ topic: DEFAULT_WORKLOAD_TOPIC, partition: 0, replicas }],
+  });
   await drill.client.admin.electLeaders();
   await drill.untilLedBy(defined(replicas[0], 'the preferred leader'));
 }
@@ -182,7 +192,7 @@ async function work(
     { ...ports, transport, codecs: simulatedCodecs },
     { brokers: cluster.addresses },
   );
-  const queue = client.queue({ group: QUEUE, topics: [TOPIC] });
+  const queue = client.queue({ group: QUEUE, topics: [DEFAULT_WORKLOAD_TOPIC] });
   const handler = ({ partition, signal }: Omit<Start, 'by'>): Promise<never> => {
     if (starts.some((each) => each.partition === partition && !each.signal.aborted))
       world.fail(new Error(`S8: "${by}" has got a key whose job still runs`));

@@ -1,7 +1,7 @@
 /** Injects faults into brokers and clients. A fault can be timed to hit a leader as it writes a certain batch. */
 import type { AppendedBatches } from '../checkers/log-recorder.ts';
-import type { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
 
@@ -24,10 +24,10 @@ const BROKER_FAULTS = [
 
 export class TargetedFaults {
   readonly #world: World;
-  readonly #cluster: CheckedCluster;
+  readonly #cluster: InvariantCheckedCluster;
   readonly #prng: Prng;
 
-  constructor(cluster: CheckedCluster) {
+  constructor(cluster: InvariantCheckedCluster) {
     this.#world = cluster.world;
     this.#cluster = cluster;
     this.#prng = cluster.world.prng.split('faults');
@@ -58,7 +58,7 @@ export class TargetedFaults {
     if (fault === 'power cut of all') {
       await Promise.all(
         cluster.ids.map((each) =>
-          this.#injectFault(hostOf(each), 'power cut', () => cluster.boot(each)),
+          this.#injectFault(simulatedBrokerHost(each), 'power cut', () => cluster.boot(each)),
         ),
       );
     } else if (fault === 'stop') {
@@ -70,10 +70,11 @@ export class TargetedFaults {
       disk.fail({ operation: 'write', path: /\.txnindex/, times: 2 });
       await world.sleep(BAD_DISK_MS);
       disk.clearFaults();
-      await this.#injectFault(hostOf(id), 'kill', () => cluster.boot(id));
+      await this.#injectFault(simulatedBrokerHost(id), 'kill', () => cluster.boot(id));
     } else if (fault === 'broken connections') {
-      for (const { name } of world.processes) world.network.breakConnections(hostOf(id), name);
-    } else await this.#injectFault(hostOf(id), fault, () => cluster.boot(id));
+      for (const { name } of world.processes)
+        world.network.breakConnections(simulatedBrokerHost(id), name);
+    } else await this.#injectFault(simulatedBrokerHost(id), fault, () => cluster.boot(id));
   }
 
   /**
@@ -102,9 +103,9 @@ export class TargetedFaults {
     // coordinators.
     const others =
       controller >= 0 && controller !== id && this.#prng.chance(0.7)
-        ? [hostOf(controller)]
+        ? [simulatedBrokerHost(controller)]
         : cluster.hosts;
-    const undo = world.cut(hostOf(id), others);
+    const undo = world.cut(simulatedBrokerHost(id), others);
     await world.sleep(this.#prng.between(400, 1_200));
     undo();
   }
@@ -115,9 +116,9 @@ export class TargetedFaults {
     world.count('fault of a broker: late requests');
     const others = world.processes
       .map(({ name }) => name)
-      .filter((name) => name !== hostOf(receiver));
-    const undoOthers = world.cut(hostOf(id), others);
-    const undoReceiver = world.cut(hostOf(id), [hostOf(receiver)]);
+      .filter((name) => name !== simulatedBrokerHost(receiver));
+    const undoOthers = world.cut(simulatedBrokerHost(id), others);
+    const undoReceiver = world.cut(simulatedBrokerHost(id), [simulatedBrokerHost(receiver)]);
     await world.sleep(this.#prng.between(2_000, 3_500));
     undoReceiver();
     await world.sleep(1_000);

@@ -4,7 +4,7 @@
  */
 import { ByteReader, concatBytes } from '@relevo/base/bytes';
 import type { Disk } from '@relevo/base/ports';
-import { readFile, replaceFileNow } from '@relevo/log/files/checkpoint-file';
+import { readFile, replaceFileDurablyBlocking } from '@relevo/log/files/checkpoint-file';
 import {
   LOG_SUFFIX,
   OFFSET_INDEX_SUFFIX,
@@ -13,7 +13,7 @@ import {
   offsetFileName,
   parseOffsetFileName,
 } from '@relevo/log/files/file-names';
-import { segmentBases } from '@relevo/log/tools/verify-log';
+import { listSegmentBaseOffsets } from '@relevo/log/tools/verify-log';
 import {
   BATCH_LENGTH_AT,
   BATCH_OVERHEAD,
@@ -30,7 +30,7 @@ import { setInt32, setInt64 } from '@relevo/record/ints';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 
-export interface Compaction {
+export interface OfflineLogCompaction {
   readonly disk: Disk;
   /** The directory of the log. */
   readonly directory: string;
@@ -41,10 +41,15 @@ export interface Compaction {
 }
 
 /** Compacts all segments of a closed log except the last, which a broker would still write to. */
-export function compactClosedLog({ disk, directory, keeps, merged = 1 }: Compaction): void {
+export function compactClosedLog({
+  disk,
+  directory,
+  keeps,
+  merged = 1,
+}: OfflineLogCompaction): void {
   const pathOf = (base: number, suffix: string): string =>
     `${directory}/${offsetFileName(base, suffix)}`;
-  const bases = segmentBases(disk, directory).slice(0, -1);
+  const bases = listSegmentBaseOffsets(disk, directory).slice(0, -1);
   for (let from = 0; from < bases.length; from += merged) {
     const group = bases.slice(from, from + merged);
     const batches = group.flatMap((base) => batchesIn(disk, pathOf(base, LOG_SUFFIX)));
@@ -54,7 +59,11 @@ export function compactClosedLog({ disk, directory, keeps, merged = 1 }: Compact
       disk.remove(pathOf(base, TIME_INDEX_SUFFIX));
       if (base !== first) disk.remove(pathOf(base, LOG_SUFFIX));
     }
-    replaceFileNow(disk, pathOf(first, LOG_SUFFIX), concatBytes(compactBatches(batches, keeps)));
+    replaceFileDurablyBlocking(
+      disk,
+      pathOf(first, LOG_SUFFIX),
+      concatBytes(compactBatches(batches, keeps)),
+    );
   }
   // Delete the recovery files, because the positions in them no longer match the batches.
   for (const { name } of disk.list(directory)) {

@@ -16,15 +16,15 @@ export type FileDamage =
   | 'misdirectedWrite';
 
 /** The part of a broker's data that a file belongs to. `directory` means the data directory's metadata files. */
-export type FileOwner = 'partition' | 'journal' | 'quorum' | 'directory';
+export type DataFileCategory = 'partition' | 'journal' | 'quorum' | 'directory';
 
 interface Found {
   readonly path: string;
-  readonly owner: FileOwner;
+  readonly owner: DataFileCategory;
 }
 
 /** A weighted list for picking the kind of file to damage. Partition files come up most often. */
-const OWNERS: readonly FileOwner[] = [
+const OWNERS: readonly DataFileCategory[] = [
   ...(['partition', 'partition', 'partition', 'partition', 'partition'] as const),
   ...(['journal', 'journal', 'quorum', 'quorum', 'directory'] as const),
 ];
@@ -45,7 +45,7 @@ function filesOf(disk: SimulatedDisk, root: string): Found[] {
 
 export interface DamagedFile {
   readonly path: string;
-  readonly owner: FileOwner;
+  readonly owner: DataFileCategory;
   readonly what: string;
 }
 
@@ -102,7 +102,11 @@ function applyInjury(disk: SimulatedDisk, path: string, injury: FileDamage, prng
 }
 
 /** Deletes the directory of a random partition or of the quorum, and returns its name. */
-export function loseDirectory(disk: SimulatedDisk, root: string, prng: Prng): string | undefined {
+export function deleteRandomDataSubdirectory(
+  disk: SimulatedDisk,
+  root: string,
+  prng: Prng,
+): string | undefined {
   if (disk.lookup(root) === undefined) return undefined;
   const names = disk
     .list(root)

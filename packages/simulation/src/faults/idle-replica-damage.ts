@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
 import { expectDamageDetected } from '../checkers/quiet-checker.ts';
 import { replicaDirectoryOf, segmentBatches } from '../checkers/replica-checker.ts';
-import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { CRC_COVERS_FROM } from './replica-damage.ts';
 
@@ -17,7 +17,7 @@ export const IDLE_REPLICA_DAMAGE = [
 
 /** Damages an idle replica's files. Returns false if they have no records to damage. */
 export function damageIdleReplica(
-  cluster: CheckedCluster,
+  cluster: InvariantCheckedCluster,
   id: number,
   replica: Partition,
   injury: (typeof IDLE_REPLICA_DAMAGE)[number],

@@ -3,7 +3,7 @@ import type { Timers } from '@relevo/base/ports';
 import type { World } from '../world/world.ts';
 
 /** Blocks the event loop of `host` for `stepMs` at a time, with one turn between. Returns a function that ends that. */
-export function beginLateTimers(
+export function beginEventLoopStalls(
   world: World,
   host: string,
   timers: Timers,

@@ -1,5 +1,5 @@
 /** Faults that take one node away for a while, and destroy no durable data. */
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import type { SimulatedCluster } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 
@@ -32,7 +32,7 @@ export async function beginOutage(
   outsiders?: readonly string[],
 ): Promise<() => void> {
   const process = cluster.process(id);
-  cluster.world.note('fault', hostOf(id), kind);
+  cluster.world.note('fault', simulatedBrokerHost(id), kind);
   cluster.world.count(`fault of a broker: ${kind}`);
   switch (kind) {
     case 'pause':
@@ -69,7 +69,7 @@ export async function runOutage(
 ): Promise<void> {
   const end = await beginOutage(cluster, id, kind, []);
   await cluster.world.sleep(forMs);
-  cluster.world.note('undo', hostOf(id), kind);
+  cluster.world.note('undo', simulatedBrokerHost(id), kind);
   end();
   await cluster.untilReady();
 }
@@ -83,7 +83,7 @@ export const runRandomOutage = (
   runOutage(cluster, prng.pick(cluster.ids), prng.pick(PROCESS_OUTAGES), prng.integer(0, forMsMax));
 
 /** Kills these nodes in the same moment. */
-export async function killAll(
+export async function killNodesAtOnce(
   cluster: SimulatedCluster,
   ids: readonly number[],
   unsynced: 'keep' | 'lose',

@@ -1,8 +1,12 @@
 /** Damages a replica's synced files, as a failing disk or an operator's mistake would. */
-import { batchesIn, replicaDirectoryOf, segmentBatches } from '../checkers/replica-checker.ts';
+import {
+  storedBatchesInFile,
+  replicaDirectoryOf,
+  segmentBatches,
+} from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
-import type { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
+import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 
 export type ReplicaDamage =
@@ -50,7 +54,7 @@ export function damageReplica(
 
 /** Flips one bit in any batch of a replica. `bytesOf`: the first and the last byte of the batch that may be hit. */
 export function flipBitInBatch(
-  cluster: CheckedCluster,
+  cluster: InvariantCheckedCluster,
   id: number,
   name: string,
   prng: Prng,
@@ -63,7 +67,7 @@ export function flipBitInBatch(
   disk.flipBit(`${replicaDirectoryOf(dataDir, name)}/${file}`, position + at, bit);
   cluster.world.note(
     'flip',
-    hostOf(id),
+    simulatedBrokerHost(id),
     `bit ${bit} of byte ${at} of the batch ${name}@${baseOffset}`,
   );
 }
@@ -75,7 +79,7 @@ export function isReplicaIntact({ disk, dataDir }: ReplicaOnDisk, name: string):
   return disk.list(directory).every(({ name: file }) => {
     if (!file.endsWith('.log')) return true;
     const bytes = disk.contents(`${directory}/${file}`);
-    const last = batchesIn(bytes, file).at(-1);
+    const last = storedBatchesInFile(bytes, file).at(-1);
     return bytes.length === (last === undefined ? 0 : last.position + last.bytes.length);
   });
 }

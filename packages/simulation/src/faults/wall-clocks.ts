@@ -1,5 +1,5 @@
 /** The true time of a world, and how far the wall clocks of its nodes and its client are from it. */
-import { hostOf } from '../cluster/simulated-cluster.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
 import type { World } from '../world/world.ts';
 
@@ -7,7 +7,7 @@ export const DAY_MS = 86_400_000;
 export const YEAR_MS: number = 365 * DAY_MS;
 const CLIENT = 'client';
 
-export class WallClocks {
+export class WallClockFaults {
   readonly #world: World;
   /** By host, how far its clock is ahead, apart from the small offset that each host has. */
   readonly #errorsMs: Map<string, number>;
@@ -15,7 +15,7 @@ export class WallClocks {
 
   constructor(world: World, ids: readonly number[]) {
     this.#world = world;
-    this.#errorsMs = new Map([CLIENT, ...ids.map(hostOf)].map((host) => [host, 0]));
+    this.#errorsMs = new Map([CLIENT, ...ids.map(simulatedBrokerHost)].map((host) => [host, 0]));
   }
 
   get trueMs(): number {
@@ -24,7 +24,7 @@ export class WallClocks {
 
   /** Sets the clocks of these nodes to `errorMs` after the true time. */
   set(ids: readonly number[], errorMs: number): void {
-    for (const id of ids) this.#set(hostOf(id), errorMs);
+    for (const id of ids) this.#set(simulatedBrokerHost(id), errorMs);
   }
 
   setClient(errorMs: number): void {

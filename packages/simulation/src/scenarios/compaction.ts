@@ -4,9 +4,9 @@
  * keep the latest acknowledged record of each key, and no deleted key may come back.
  */
 import { replicaDirectoryOf } from '../checkers/replica-checker.ts';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { damageReplica, isReplicaIntact } from '../faults/replica-damage.ts';
 import { COMPACTED_PARTITION, CompactionWorkload } from '../workloads/compacted-keys.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
@@ -20,7 +20,7 @@ const FAULTS = [
   ...(['lostCopy', 'lostSector', 'lostSector'] as const),
 ];
 
-export const compactionRun: Scenario = scriptedScenario(
+export const compactionScenario: Scenario = scriptedScenario(
   'compaction',
   async ({ world, prng, start }) => {
     const lines = world.recordLines();
@@ -52,18 +52,18 @@ export const compactionRun: Scenario = scriptedScenario(
     async function loseSector(id: number): Promise<void> {
       const replica = cluster.replica(id);
       await world.sleep(prng.integer(0, 3 * CHECKPOINT_MS));
-      withLostSector.add(hostOf(id));
+      withLostSector.add(simulatedBrokerHost(id));
       cluster.damage.markCorrupted(id);
       world.note(
         'injury',
-        hostOf(id),
+        simulatedBrokerHost(id),
         damageReplica(replica, COMPACTED_PARTITION, 'lostSector', prng) ?? '',
       );
       await cluster.until(
         () =>
           isReplicaIntact(replica, COMPACTED_PARTITION)
             ? []
-            : [`the log of ${hostOf(id)} is still damaged`],
+            : [`the log of ${simulatedBrokerHost(id)} is still damaged`],
         WHOLE_WITHIN_MS,
       );
     }
@@ -108,7 +108,7 @@ export const compactionRun: Scenario = scriptedScenario(
       await write(20, 80);
       const victim = prng.pick(cluster.ids);
       const kind = prng.pick(FAULTS);
-      world.note('fault', hostOf(victim), kind);
+      world.note('fault', simulatedBrokerHost(victim), kind);
       if (kind === 'lostSector') await loseSector(victim);
       else if (kind === 'away' || kind === 'lostCopy') await stayAway(victim, kind === 'lostCopy');
       else await cutWhileCompacting(victim, kind === 'cut' ? [victim] : cluster.ids);
@@ -125,7 +125,7 @@ export const compactionRun: Scenario = scriptedScenario(
       const text = JSON.stringify(fields);
       const isExpected =
         text.includes('is lost') || (withLostSector.has(process) && text.includes('damaged'));
-      assertInRun(isExpected, `"${process}: ${event}" is logged: ${text}`);
+      assertInSimulation(isExpected, `"${process}: ${event}" is logged: ${text}`);
     }
   },
 );

@@ -11,8 +11,8 @@ import {
   ControllerAdminService,
   namedTopicCreation,
 } from '@relevo/rpc/gen/cluster/controller-admin';
-import { RegisterModel } from '../checkers/register.ts';
-import { assertInRun } from '../cluster/run.ts';
+import { LinearizableRegisterModel } from '../checkers/register.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
@@ -25,14 +25,15 @@ const WRITE = { deadlineMs: 40 };
 const ASK = { deadlineMs: 20_000 };
 const FAULTS: readonly Outage[] = ['isolate', 'isolate', 'deaf', 'mute', 'pause'];
 
-export const controllerAnswersRun: Scenario = scriptedScenario(
+export const controllerAnswersScenario: Scenario = scriptedScenario(
   'controller-answers',
   async ({ world, prng, start }) => {
     const { cluster } = await start();
     const { transport } = await world.boot('asker');
     const channels = cluster.addresses.map((address) => transport.dial(address));
-    const topics: { readonly name: string; readonly exists: RegisterModel<boolean> }[] = [];
-    const topicCount = new RegisterModel(0);
+    const topics: { readonly name: string; readonly exists: LinearizableRegisterModel<boolean> }[] =
+      [];
+    const topicCount = new LinearizableRegisterModel(0);
     /** The broker that has a fault now, or -1. No topics are created through it. */
     let victim = -1;
 
@@ -40,7 +41,7 @@ export const controllerAnswersRun: Scenario = scriptedScenario(
     // back.
     const stopWriting = repeatUntilStopped(async () => {
       const name = `topic-${topics.length}`;
-      const exists = new RegisterModel(false);
+      const exists = new LinearizableRegisterModel(false);
       const done = [
         exists.write(true, world.nowMs),
         topicCount.write(topics.length + 1, world.nowMs),
@@ -63,7 +64,7 @@ export const controllerAnswersRun: Scenario = scriptedScenario(
 
     async function judge<Value>(
       what: string,
-      register: RegisterModel<Value>,
+      register: LinearizableRegisterModel<Value>,
       asked: Promise<Value | undefined>,
     ): Promise<void> {
       const askedMs = world.nowMs;
@@ -71,7 +72,7 @@ export const controllerAnswersRun: Scenario = scriptedScenario(
       if (answer === undefined) return;
       world.count('checked: answers');
       const possible = register.possibleValues(askedMs, world.nowMs);
-      assertInRun(
+      assertInSimulation(
         possible.includes(answer),
         `K3: ${what} was ${possible.join(' or ')} since ${askedMs.toFixed(1)} ms, but the answer is ${String(answer)}`,
       );

@@ -7,9 +7,9 @@ import type { Scenario } from '../cluster/run.ts';
 import { Prng } from '../world/prng.ts';
 import { drawFailoverPlan } from './failover-plan.ts';
 import type { FaultPlan } from './failover-plan.ts';
-import { failoverRun } from './failover.ts';
+import { failoverScenario } from './failover.ts';
 
-export const damagedRestartRun: Scenario = (seed, options) => {
+export const damagedRestartScenario: Scenario = (seed, options) => {
   const prng = new Prng(seed).split('plan');
   const round = (): FaultPlan[] => [
     {
@@ -20,5 +20,5 @@ export const damagedRestartRun: Scenario = (seed, options) => {
     },
   ];
   const rounds = Array.from({ length: prng.integer(1, 2) }, round);
-  return failoverRun(seed, { ...options, plan: { ...drawFailoverPlan(prng), rounds } });
+  return failoverScenario(seed, { ...options, plan: { ...drawFailoverPlan(prng), rounds } });
 };

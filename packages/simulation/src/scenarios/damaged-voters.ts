@@ -60,7 +60,7 @@ class Voter {
   }
 }
 
-export const damagedVotersRun: Scenario = (seed, { onLog } = {}) =>
+export const damagedVotersScenario: Scenario = (seed, { onLog } = {}) =>
   simulate({ seed, onLog }, (world) => new DamagedVotersRun(world).run());
 
 class DamagedVotersRun {

@@ -6,14 +6,14 @@
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
-import type { Degradation } from '@relevo/controller/parts/brokers';
-import { assertInRun } from '../cluster/run.ts';
+import type { SlowBrokerDegradation } from '@relevo/controller/parts/brokers';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
 import { DEFAULT_DISK_LATENCY } from '../world/simulated-disk.ts';
 
@@ -26,32 +26,37 @@ const NEEDY = ['pair', 'strict', 'racks'];
 
 interface Stage extends ClusterFixture {
   readonly prng: Prng;
-  readonly topic: WrittenTopic;
+  readonly topic: TopicUnderWriteLoad;
   readonly victim: number;
   readonly second: number;
 }
 
-export const DEGRADATIONS: Readonly<Record<string, (stage: Stage) => Promise<void>>> = {
-  'second-loss': secondLoss,
-  'false-alarms': falseAlarms,
-  probation,
-  'unaware-leader': unawareLeader,
-};
+export const BROKER_DEGRADATION_SCRIPTS: Readonly<Record<string, (stage: Stage) => Promise<void>>> =
+  {
+    'second-loss': secondLoss,
+    'false-alarms': falseAlarms,
+    probation,
+    'unaware-leader': unawareLeader,
+  };
 
-export const degradedBrokersRun: Scenario<{ readonly profile?: string | undefined }> = (
+export const degradedBrokersScenario: Scenario<{ readonly profile?: string | undefined }> = (
   seed,
   options,
 ) =>
   scriptedScenario('degraded', async ({ world, prng, start }) => {
-    const script = defined(DEGRADATIONS[options?.profile ?? 'second-loss'], 'the profile');
+    const script = defined(
+      BROKER_DEGRADATION_SCRIPTS[options?.profile ?? 'second-loss'],
+      'the profile',
+    );
     const [victim = 0, second = 0, third = 0] = prng.shuffled([0, 1, 2]);
     if (script === falseAlarms)
-      for (const id of [second, third]) world.network.setDistance(hostOf(victim), hostOf(id), 40);
+      for (const id of [second, third])
+        world.network.setDistance(simulatedBrokerHost(victim), simulatedBrokerHost(id), 40);
     const rig = await start({ settings: (id) => ({ 'broker.rack': id === victim ? 'a' : 'b' }) });
     const { admin } = rig.client;
     const all = [victim, second, third];
-    const topic = await WrittenTopic.create(rig, {
-      topic: TOPIC,
+    const topic = await TopicUnderWriteLoad.create(rig, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
       assignment: [all, [second, third, victim], [third, victim, second]],
       config: { 'min.insync.replicas': prng.pick([1, 2, 2]) },
     });
@@ -99,7 +104,7 @@ async function secondLoss(stage: Stage): Promise<void> {
     await topic.write(partition);
     tookMs.push(Math.round(world.nowMs - sinceMs));
   }
-  assertInRun(
+  assertInSimulation(
     tookMs.filter((ms) => ms > FAST_WRITE_MS).length <= 3,
     `slow-write: ${tookMs.join()} ms`,
   );
@@ -111,7 +116,7 @@ async function secondLoss(stage: Stage): Promise<void> {
   if (prng.chance(0.5)) cluster.wipe(second);
   await burst;
   const hasRejoined = (): boolean =>
-    cluster.partitions(TOPIC).every(({ isr }) => isr.includes(brokerId(victim)));
+    cluster.partitions(DEFAULT_WORKLOAD_TOPIC).every(({ isr }) => isr.includes(brokerId(victim)));
   await world.until('the degraded broker has rejoined', hasRejoined, LIVENESS_TIMEOUT_MS);
   slowDisk(stage, victim, 0);
   slowLink(stage, victim, 0);
@@ -124,7 +129,7 @@ async function falseAlarms(stage: Stage): Promise<void> {
   const { world, cluster, client, second } = stage;
   const staysCalm = async (what: string): Promise<void> => {
     await world.sleep(WINDOW_MS);
-    assertInRun(degradedBrokers(cluster.image).length === 0, `false-alarm: ${what}`);
+    assertInSimulation(degradedBrokers(cluster.image).length === 0, `false-alarm: ${what}`);
   };
   await staysCalm('a distant zone');
   for (const id of cluster.ids) slowDisk(stage, id, 100);
@@ -133,7 +138,10 @@ async function falseAlarms(stage: Stage): Promise<void> {
   await client.admin.brokers.degrade(second);
   slowDisk(stage, stage.victim, 200);
   await world.sleep(2 * WINDOW_MS);
-  assertInRun(degradedBrokers(cluster.image).length === 1, 'false-alarm: two brokers are degraded');
+  assertInSimulation(
+    degradedBrokers(cluster.image).length === 1,
+    'false-alarm: two brokers are degraded',
+  );
   slowDisk(stage, stage.victim, 0);
   await world.sleep(WINDOW_MS);
   await client.admin.brokers.endDegradation(second);
@@ -152,7 +160,7 @@ async function probation(stage: Stage): Promise<void> {
   for (let left = 3; left > 0; left--) {
     await untilSpared(stage);
     await pause(stage);
-    assertInRun(
+    assertInSimulation(
       degradationOf(stage)?.probationMs === firstMs,
       'probation: it ended amid the pauses',
     );
@@ -160,12 +168,12 @@ async function probation(stage: Stage): Promise<void> {
   await cluster.untilFullyHealthy();
   slowDisk(stage, victim, 100);
   await untilSpared(stage);
-  assertInRun(
+  assertInSimulation(
     degradationOf(stage)?.probationMs === 2 * firstMs,
     'probation: a relapse did not double it',
   );
   await world.sleep(3 * firstMs);
-  assertInRun(
+  assertInSimulation(
     degradationOf(stage)?.probationMs === 2 * firstMs,
     'probation: it ended with a slow disk',
   );
@@ -180,15 +188,18 @@ async function probation(stage: Stage): Promise<void> {
  */
 async function unawareLeader({ world, cluster, client }: Stage): Promise<void> {
   const id = brokerId((cluster.controller + 1) % 3);
-  const led = cluster.partitions(TOPIC).findIndex(({ leader }) => leader === id);
+  const led = cluster.partitions(DEFAULT_WORKLOAD_TOPIC).findIndex(({ leader }) => leader === id);
   const heal = world.cut(
-    hostOf(id),
-    cluster.hosts.filter((host) => host !== hostOf(id)),
+    simulatedBrokerHost(id),
+    cluster.hosts.filter((host) => host !== simulatedBrokerHost(id)),
   );
   const degraded = client.admin.brokers.degrade(id);
   while (cluster.image.brokers.get(id)?.fenced === false) {
-    const isInSync = cluster.partitions(TOPIC)[led]?.isr.includes(id) === true;
-    assertInRun(isInSync, `P7: broker ${id} has left the in-sync set, and believes that it leads`);
+    const isInSync = cluster.partitions(DEFAULT_WORKLOAD_TOPIC)[led]?.isr.includes(id) === true;
+    assertInSimulation(
+      isInSync,
+      `P7: broker ${id} has left the in-sync set, and believes that it leads`,
+    );
     await world.sleep(20);
   }
   heal();
@@ -200,7 +211,7 @@ async function unawareLeader({ world, cluster, client }: Stage): Promise<void> {
 function untilSpared({ cluster, victim }: Stage): Promise<void> {
   return cluster.until(() => {
     const wrong = cluster.controller === victim ? ['the slow broker leads the quorum'] : [];
-    for (const name of [TOPIC, ...NEEDY]) {
+    for (const name of [DEFAULT_WORKLOAD_TOPIC, ...NEEDY]) {
       for (const { leader, isr } of cluster.partitions(name)) {
         const isInSync = isr.includes(brokerId(victim));
         if (leader === victim) wrong.push(`the slow broker leads ${name}`);
@@ -212,12 +223,12 @@ function untilSpared({ cluster, victim }: Stage): Promise<void> {
   }, NOTICED_WITHIN_MS);
 }
 
-const degradationOf = ({ cluster, victim }: Stage): Degradation | undefined =>
+const degradationOf = ({ cluster, victim }: Stage): SlowBrokerDegradation | undefined =>
   cluster.image.brokers.get(brokerId(victim))?.degradation;
 
 async function pauseUntilDegraded(stage: Stage): Promise<void> {
   for (let pauses = 0; degradationOf(stage) === undefined; pauses++) {
-    assertInRun(pauses < 3, 'probation: three pauses have not degraded the broker');
+    assertInSimulation(pauses < 3, 'probation: three pauses have not degraded the broker');
     await pause(stage);
   }
 }
@@ -230,15 +241,15 @@ async function pause({ world, cluster, victim }: Stage): Promise<void> {
 }
 
 function slowDisk({ world, cluster }: Stage, id: number, minMs: number): void {
-  world.note('fault', hostOf(id), `syncs take ${minMs} ms longer`);
+  world.note('fault', simulatedBrokerHost(id), `syncs take ${minMs} ms longer`);
   const { sync, read } = DEFAULT_DISK_LATENCY;
   cluster.process(id).disk.latency = { sync: { ...sync, minMs }, read };
 }
 
 function slowLink({ world, cluster }: Stage, id: number, delayMs: number): void {
-  world.note('fault', hostOf(id), `its link takes ${delayMs} ms longer each way`);
-  for (const other of cluster.hosts.filter((host) => host !== hostOf(id))) {
-    world.network.setDistance(hostOf(id), other, delayMs);
-    world.network.setDistance(other, hostOf(id), delayMs);
+  world.note('fault', simulatedBrokerHost(id), `its link takes ${delayMs} ms longer each way`);
+  for (const other of cluster.hosts.filter((host) => host !== simulatedBrokerHost(id))) {
+    world.network.setDistance(simulatedBrokerHost(id), other, delayMs);
+    world.network.setDistance(other, simulatedBrokerHost(id), delayMs);
   }
 }

@@ -3,9 +3,9 @@
  * testing), so runs differ in which faults are frequent.
  */
 import type { Outage } from '../faults/outages.ts';
-import type { LoadPlan } from '../workloads/topic-plan.ts';
+import type { ClientLoadPlan } from '../workloads/topic-plan.ts';
 import type { Prng } from '../world/prng.ts';
-import type { LinkProfile } from '../world/simulated-connection.ts';
+import type { NetworkLinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 
 export type FaultKind =
@@ -41,8 +41,8 @@ export interface FaultPlan {
   readonly lastsMs: number;
 }
 
-export interface FailoverPlan extends Omit<LoadPlan, 'oldestMs' | 'follows'> {
-  readonly profile: LinkProfile;
+export interface FailoverPlan extends Omit<ClientLoadPlan, 'oldestMs' | 'follows'> {
+  readonly profile: NetworkLinkProfile;
   readonly lanes: number;
   readonly windowBytes: number;
   readonly diskLatency: DiskLatency;

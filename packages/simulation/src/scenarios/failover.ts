@@ -6,17 +6,21 @@
 import { partitionName } from '@relevo/base/ids';
 import type { SentRecord } from '../checkers/history.ts';
 import { durableEndOffset } from '../checkers/durable.ts';
-import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { assertInRun, failOnAnomalies, simulate } from '../cluster/run.ts';
-import type { RunOptions, Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
+import { assertInSimulation, failOnAnomalies, simulate } from '../cluster/run.ts';
+import type { SimulationRunOptions, Scenario } from '../cluster/run.ts';
+import {
+  CLUSTER_SECRET,
+  LIVENESS_TIMEOUT_MS,
+  simulatedBrokerHost,
+} from '../cluster/simulated-cluster.ts';
 import { damageReplica } from '../faults/replica-damage.ts';
 import type { ReplicaDamage } from '../faults/replica-damage.ts';
 import { beginOutage } from '../faults/outages.ts';
-import { KAFKA_SETTINGS, proxySettings } from '../workloads/kafka/kafka-clients.ts';
+import { KAFKA_SETTINGS, kafkaProxySettings } from '../workloads/kafka/kafka-clients.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
 import { TopicsWorkload } from '../workloads/topics.ts';
-import { TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { LogLine, World } from '../world/world.ts';
 import { describeFault, drawFailoverPlan } from './failover-plan.ts';
@@ -43,7 +47,7 @@ const DURABILITY_CHECK_EVERY = 64;
 /** The default of min.insync.replicas. */
 const MIN_IN_SYNC = 2;
 
-export interface FailoverOptions extends RunOptions {
+export interface FailoverOptions extends SimulationRunOptions {
   /** Replaces the plan drawn from the seed. */
   readonly plan?: FailoverPlan;
   /** Clients of the Kafka protocol write and read beside those of the SDK. Default: false. */
@@ -56,7 +60,7 @@ export interface FailoverOptions extends RunOptions {
   readonly companion?: (rig: ClusterFixture) => Promise<(() => Promise<void>) | void>;
 }
 
-export const failoverRun: Scenario<FailoverOptions> = (seed, options = {}) => {
+export const failoverScenario: Scenario<FailoverOptions> = (seed, options = {}) => {
   const plan = options.plan ?? drawFailoverPlan(new Prng(seed).split('plan'));
   const { profile, lanes, windowBytes, diskLatency, clockDrift } = plan;
   const network = { profile, lanes, windowBytes };
@@ -70,7 +74,7 @@ class FailoverRun {
   readonly #world: World;
   readonly #plan: FailoverPlan;
   readonly #options: FailoverOptions;
-  readonly #cluster: CheckedCluster;
+  readonly #cluster: InvariantCheckedCluster;
   #acks = 0;
   /** The failover in progress for each partition. The first acknowledgement in a later epoch ends it. */
   readonly #awaited: Map<number, { sinceMs: number; epoch: number }> = new Map();
@@ -84,11 +88,11 @@ class FailoverRun {
     // files.
     const isDamaged = plan.rounds.flat().some(({ kind }) => isDamagedRestart(kind));
     const settings = isDamaged ? { 'log.young.bytes.max': '0' } : {};
-    this.#cluster = new CheckedCluster(world, {
+    this.#cluster = new InvariantCheckedCluster(world, {
       secrets: () => secrets,
       settings: (id) => ({
         ...settings,
-        ...(speaksKafka && (hasProxies ? proxySettings(id) : KAFKA_SETTINGS)),
+        ...(speaksKafka && (hasProxies ? kafkaProxySettings(id) : KAFKA_SETTINGS)),
       }),
     });
   }
@@ -110,8 +114,8 @@ class FailoverRun {
       onAck: (_, sent) => this.#onAck(sent),
     });
     // Some brokers may not have registered yet. Creating the topic waits until they have.
-    await topics.create({ name: TOPIC, partitions, config: {} });
-    assertInRun(topics.live.length === 1, 'the topic was refused');
+    await topics.create({ name: DEFAULT_WORKLOAD_TOPIC, partitions, config: {} });
+    assertInSimulation(topics.live.length === 1, 'the topic was refused');
     await topics.start();
     const stopCompanion = await this.#options.companion?.({ world, cluster, client });
     for (const round of rounds) {
@@ -129,7 +133,9 @@ class FailoverRun {
     await cluster.untilFullyHealthy();
     const extents = [...(await topics.check()).values()].flat();
     failOnAnomalies(
-      extents.flatMap(({ partition, end }) => cluster.replicaDifferences(TOPIC, partition, end)),
+      extents.flatMap(({ partition, end }) =>
+        cluster.replicaDifferences(DEFAULT_WORKLOAD_TOPIC, partition, end),
+      ),
     );
     await world.within('the client is closed', 10_000, client.close());
     await cluster.stopAll();
@@ -145,7 +151,9 @@ class FailoverRun {
     if (trigger !== 'time') await world.sleep(afterMs);
     const victims = kind === 'powerCutAll' || isDamagedRestart(kind) ? this.#cluster.ids : [victim];
     world.note('fault', 'scenario', `${describeFault(fault)} at ${victims.join(',')}`);
-    for (const [partition, { leader, leaderEpoch }] of this.#cluster.partitions(TOPIC).entries()) {
+    for (const [partition, { leader, leaderEpoch }] of this.#cluster
+      .partitions(DEFAULT_WORKLOAD_TOPIC)
+      .entries()) {
       if (victims.includes(leader))
         this.#awaited.set(partition, { sinceMs: world.nowMs, epoch: leaderEpoch });
     }
@@ -174,7 +182,9 @@ class FailoverRun {
 
   /** The leader of a random partition. */
   #victim(prng: Prng): number {
-    const victim = prng.pick(this.#cluster.partitions(TOPIC).map((state) => state.leader));
+    const victim = prng.pick(
+      this.#cluster.partitions(DEFAULT_WORKLOAD_TOPIC).map((state) => state.leader),
+    );
     return victim >= 0 ? victim : prng.pick(this.#cluster.ids);
   }
 
@@ -199,7 +209,9 @@ class FailoverRun {
    * the shrinking ISR guarantees no more than `min.insync.replicas` complete copies.
    */
   #damageReplicas(kind: FaultKind, prng: Prng): void {
-    for (const [partition, { isr, elr }] of this.#cluster.partitions(TOPIC).entries()) {
+    for (const [partition, { isr, elr }] of this.#cluster
+      .partitions(DEFAULT_WORKLOAD_TOPIC)
+      .entries()) {
       const whole = [...isr, ...elr];
       const spared = prng.pick(whole);
       const others = whole.filter((id) => id !== spared);
@@ -213,11 +225,11 @@ class FailoverRun {
         this.#cluster.damage.markCorrupted(id);
         const done = damageReplica(
           this.#cluster.replica(id),
-          partitionName(TOPIC, partition),
+          partitionName(DEFAULT_WORKLOAD_TOPIC, partition),
           injury,
           prng,
         );
-        if (done !== undefined) this.#world.note('injury', hostOf(id), done);
+        if (done !== undefined) this.#world.note('injury', simulatedBrokerHost(id), done);
       }
     }
   }
@@ -232,7 +244,7 @@ class FailoverRun {
 
   /** P6: an acknowledged record survives a power cut of any one broker. */
   #checkDurable(partition: number, offset: number): void {
-    const name = partitionName(TOPIC, partition);
+    const name = partitionName(DEFAULT_WORKLOAD_TOPIC, partition);
     const ends = this.#cluster
       .replicas()
       .map(({ disk, dataDir }) => durableEndOffset(disk, dataDir, name));

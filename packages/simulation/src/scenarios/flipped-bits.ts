@@ -8,13 +8,13 @@ import { Buffer } from 'node:buffer';
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
-import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { flipBitInBatch } from '../faults/replica-damage.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { RECORD_MARKER, WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { RECORD_VALUE_MARKER_TEXT, TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { LogLine } from '../world/world.ts';
 
 /** A replica that is damaged repeatedly is copied again after delays that double, starting at 10 s. */
@@ -36,20 +36,20 @@ const HEADER_PARTS = [
 ] as const;
 const FAULTS = ['preferred', 'preferred', 'next', 'onTheWay', 'onTheWay'] as const;
 
-export const flippedBitsRun: Scenario = scriptedScenario(
+export const flippedBitsScenario: Scenario = scriptedScenario(
   'flipped-bits',
   async ({ world, prng, start }) => {
     const lines = world.recordLines();
     // Give each log its own files from the start, because bits are not flipped in the shared journal.
     const rig = await start({ settings: () => ({ 'log.young.bytes.max': '0' }) });
     const { cluster } = rig;
-    const topic = await WrittenTopic.create(rig, {
-      topic: TOPIC,
+    const topic = await TopicUnderWriteLoad.create(rig, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
       assignment: REPLICAS.slice(0, prng.integer(1, REPLICAS.length)),
       config: { 'segment.bytes': prng.pick([65_536, 2 ** 20]), 'index.interval.bytes': 256 },
     });
     const stateOf = (partition: number): PartitionImage =>
-      defined(cluster.partitions(TOPIC)[partition], 'a partition');
+      defined(cluster.partitions(DEFAULT_WORKLOAD_TOPIC)[partition], 'a partition');
     const untilLogged = (
       what: string,
       id: number,
@@ -57,7 +57,9 @@ export const flippedBitsRun: Scenario = scriptedScenario(
       sinceMs: number,
     ): Promise<void> => {
       const matches = (line: LogLine): boolean =>
-        line.timeMs >= sinceMs && line.process === hostOf(id) && line.event.startsWith(event);
+        line.timeMs >= sinceMs &&
+        line.process === simulatedBrokerHost(id) &&
+        line.event.startsWith(event);
       return world.until(what, () => lines.some(matches), LIVENESS_TIMEOUT_MS);
     };
 
@@ -79,10 +81,16 @@ export const flippedBitsRun: Scenario = scriptedScenario(
         );
       }
       const [victim, sinceMs] = [stateOf(partition).leader, world.nowMs];
-      flipBitInBatch(cluster, victim, partitionName(TOPIC, partition), prng, (length) => {
-        const records = [61, length - 1] as const;
-        return prng.pick([...HEADER_PARTS, records, records]);
-      });
+      flipBitInBatch(
+        cluster,
+        victim,
+        partitionName(DEFAULT_WORKLOAD_TOPIC, partition),
+        prng,
+        (length) => {
+          const records = [61, length - 1] as const;
+          return prng.pick([...HEADER_PARTS, records, records]);
+        },
+      );
       const writing = write(prng.integer(0, 10));
       await topic.read(partition);
       if (failsOver) cluster.boot(preferred);
@@ -95,24 +103,25 @@ export const flippedBitsRun: Scenario = scriptedScenario(
     /** Damages the next message with records from the leader to another broker or to the client. */
     async function flipOnTheWay(partition: number): Promise<void> {
       const { leader, leaderEpoch } = stateOf(partition);
-      const followers = cluster.ids.filter((id) => id !== leader).map(hostOf);
+      const followers = cluster.ids.filter((id) => id !== leader).map(simulatedBrokerHost);
       const target = prng.pick([...followers, ...followers, 'client']);
       const { network } = world;
       network.overhear = (from, to, packet) => {
-        if (from !== hostOf(leader) || to !== target || packet.kind !== 'message') return;
-        const at = Buffer.from(packet.body).indexOf(RECORD_MARKER);
+        if (from !== simulatedBrokerHost(leader) || to !== target || packet.kind !== 'message')
+          return;
+        const at = Buffer.from(packet.body).indexOf(RECORD_VALUE_MARKER_TEXT);
         if (at < 0) return;
         packet.body[at] = (packet.body[at] ?? 0) ^ (1 << prng.integer(0, 7));
         network.overhear = undefined;
         world.note('flip', target, `a message from ${from}`);
       };
       while (network.overhear !== undefined) await topic.write(partition);
-      const what = `${hostOf(leader)} learns that its records arrived damaged at ${target}`;
+      const what = `${simulatedBrokerHost(leader)} learns that its records arrived damaged at ${target}`;
       await untilLogged(what, leader, 'records arrived damaged', world.nowMs - QUIET_MS);
       await cluster.untilFullyHealthy(WHOLE_WITHIN_MS);
-      assertInRun(
+      assertInSimulation(
         stateOf(partition).leaderEpoch === leaderEpoch,
-        `${hostOf(leader)} lost leadership because of records damaged on the way`,
+        `${simulatedBrokerHost(leader)} lost leadership because of records damaged on the way`,
       );
     }
 

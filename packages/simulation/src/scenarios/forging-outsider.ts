@@ -2,11 +2,11 @@
 import type { Scenario } from '../cluster/run.ts';
 import { startIntruder } from '../workloads/outsider.ts';
 import { Prng } from '../world/prng.ts';
-import { failoverRun } from './failover.ts';
+import { failoverScenario } from './failover.ts';
 
-export const forgingOutsiderRun: Scenario = (seed, options) => {
+export const forgingIntruderScenario: Scenario = (seed, options) => {
   const isOpen = new Prng(seed).split('outsider/plan').chance(0.25);
-  return failoverRun(seed, {
+  return failoverScenario(seed, {
     ...options,
     ...(isOpen && { secrets: [] }),
     companion: (rig) => startIntruder(rig, { isOpen, topics: 1 }),

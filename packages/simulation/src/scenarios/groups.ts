@@ -7,7 +7,7 @@
 import type { Scenario } from '../cluster/run.ts';
 import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runRandomOutage } from '../faults/outages.ts';
-import type { GroupInstance } from '../workloads/group-member.ts';
+import type { SimulatedGroupMember } from '../workloads/group-member.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
@@ -23,7 +23,11 @@ const SETTINGS = {
 const MEMBER_FAULTS = ['kill', 'freeze', 'cut off', 'cut out', 'cut into'] as const;
 
 /** `speaksKafka`: some members, or all, speak the Kafka protocol. */
-export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): Scenario =>
+export const consumerGroupsScenario = ({
+  speaksKafka,
+}: {
+  readonly speaksKafka: boolean;
+}): Scenario =>
   scriptedScenario(
     'groups',
     async ({ world, prng, start }) => {
@@ -46,12 +50,12 @@ export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): S
       });
       /** The members that are frozen or cut off at the moment. */
       const hurt = new Set<string>();
-      const note = (what: string, { name }: GroupInstance): void => {
+      const note = (what: string, { name }: SimulatedGroupMember): void => {
         world.count(what);
         world.note('fault', name, what);
       };
 
-      async function hurtMember(member: GroupInstance): Promise<void> {
+      async function hurtMember(member: SimulatedGroupMember): Promise<void> {
         const { name, process } = member;
         const fault = prng.pick(MEMBER_FAULTS);
         note(fault, member);

@@ -11,13 +11,13 @@
  */
 import { RelevoError, stringHeaders } from '@relevo/client';
 import type { Receipt, Relevo } from '@relevo/client';
-import { JOB_ID_HEADER, ORIGIN_HEADER } from '@relevo/domain/queue-headers';
+import { JOB_ID_HEADER, JOB_ORIGIN_HEADER } from '@relevo/domain/queue-headers';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
 
@@ -45,14 +45,14 @@ interface Stored extends Pick<Receipt, 'topic' | 'partition' | 'offset'> {
   readonly isCopy: boolean;
 }
 
-export const jobNamesRun: Scenario = scriptedScenario(
+export const jobNamesScenario: Scenario = scriptedScenario(
   'job-names',
   async ({ world, prng, start }) => {
     const rig = await start({ settings: () => ({ 'offsets.topic.num.partitions': '1' }) });
     const { cluster, client } = rig;
     // With a minimum of 3, an outage holds up the records while their plans can still be stored.
     const config = { 'min.insync.replicas': prng.pick([2, 3]) };
-    await client.admin.createTopic({ topic: TOPIC, partitions: 2, config });
+    await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, partitions: 2, config });
     const shop = new JobNameWorkload(rig, prng);
     await shop.open();
     const running = new Map<string, Promise<void>>();
@@ -108,7 +108,7 @@ class JobNameWorkload {
     const { world, cluster, client } = this.#rig;
     const worker = await connectClient(world, 'worker', cluster.addresses);
     worker
-      .queue({ group: QUEUE, topics: [TOPIC] })
+      .queue({ group: QUEUE, topics: [DEFAULT_WORKLOAD_TOPIC] })
       .run(async (job) => {
         const value = String(job.value);
         if (!value.startsWith(`${job.jobId} now`))
@@ -118,7 +118,11 @@ class JobNameWorkload {
       })
       .catch((error: unknown) => world.fail(error));
     await this.#send(client, 'first', { isDue: true });
-    await client.admin.queues.waitForJob(QUEUE, { topic: TOPIC, jobId: 'first' }, PATIENT);
+    await client.admin.queues.waitForJob(
+      QUEUE,
+      { topic: DEFAULT_WORKLOAD_TOPIC, jobId: 'first' },
+      PATIENT,
+    );
     // A job is `unknown` until its queue has begun to read the partition.
     await world.sleep(START_MS);
   }
@@ -128,7 +132,7 @@ class JobNameWorkload {
     const { world, cluster } = this.#rig;
     const client = await connectClient(world, jobId, cluster.addresses);
     const { queues } = client.admin;
-    const name = { topic: TOPIC, jobId };
+    const name = { topic: DEFAULT_WORKLOAD_TOPIC, jobId };
     while (!this.isClosing) {
       const job = this.#owned.get(jobId);
       const call = this.#prng.pick([
@@ -167,13 +171,17 @@ class JobNameWorkload {
     expectSame(`what ${jobId} has replaced`, receipt.replaced, replaced);
     this.#owned.set(jobId, { receipt, state: isDue ? 'failed' : 'delayed' });
     if (!isDue) return;
-    const { state } = await client.admin.queues.waitForJob(QUEUE, { topic: TOPIC, jobId }, PATIENT);
+    const { state } = await client.admin.queues.waitForJob(
+      QUEUE,
+      { topic: DEFAULT_WORKLOAD_TOPIC, jobId },
+      PATIENT,
+    );
     expectSame(`the end of ${jobId}`, state, 'failed');
   }
 
   async #retry(client: Relevo, jobId: string, job: Modelled): Promise<void> {
     const { queues } = client.admin;
-    const name = { topic: TOPIC, jobId };
+    const name = { topic: DEFAULT_WORKLOAD_TOPIC, jobId };
     const copy = await queues.retry(QUEUE, name, PATIENT);
     this.#retries++;
     this.#owned.set(jobId, { ...job, copy, state: 'accepted' });
@@ -182,7 +190,11 @@ class JobNameWorkload {
   }
 
   async #checkState(client: Relevo, jobId: string, job: Modelled): Promise<void> {
-    const status = await client.admin.queues.job(QUEUE, { topic: TOPIC, jobId }, PATIENT);
+    const status = await client.admin.queues.job(
+      QUEUE,
+      { topic: DEFAULT_WORKLOAD_TOPIC, jobId },
+      PATIENT,
+    );
     // A job counts as waiting until its queue has read it.
     const state = status.state === 'waiting' ? 'delayed' : status.state;
     expectSame(`the state of ${jobId}`, state, job.state);
@@ -199,7 +211,9 @@ class JobNameWorkload {
       if (this.#prng.chance(0.75))
         await this.#send(client, jobId, { replaces: this.#prng.chance(0.6) });
       else
-        await client.admin.queues.cancel(QUEUE, { topic: TOPIC, jobId }, PATIENT).catch(ifUnsent);
+        await client.admin.queues
+          .cancel(QUEUE, { topic: DEFAULT_WORKLOAD_TOPIC, jobId }, PATIENT)
+          .catch(ifUnsent);
       await world.sleep(this.#prng.between(0, 80));
     }
   }
@@ -214,7 +228,7 @@ class JobNameWorkload {
     const receipt = await client
       .producer({ requestTimeoutMs: this.#prng.pick([300, 2_000]) })
       .send({
-        topic: TOPIC,
+        topic: DEFAULT_WORKLOAD_TOPIC,
         key: this.#prng.pick([null, 'a', 'd']),
         value,
         jobId,
@@ -246,7 +260,7 @@ class JobNameWorkload {
     for (const [jobId, job] of this.#owned) await this.#checkState(client, jobId, job);
     const unfinished = await client.admin.queues.peek(QUEUE, { limit: 1000 });
     for (const jobId of [...SHARED_NAMES, ...this.#owned.keys()]) {
-      const status = await client.admin.queues.job(QUEUE, { topic: TOPIC, jobId });
+      const status = await client.admin.queues.job(QUEUE, { topic: DEFAULT_WORKLOAD_TOPIC, jobId });
       const found = unfinished.map(placeOf).filter((place) => byPlace.get(place)?.jobId === jobId);
       const isWaiting = (this.#owned.get(jobId)?.state ?? 'delayed') === 'delayed';
       expectSame(`the unfinished jobs of ${jobId}`, found.join(), isWaiting ? placeOf(status) : '');
@@ -255,15 +269,15 @@ class JobNameWorkload {
 }
 
 async function readAll(client: Relevo): Promise<Stored[]> {
-  const ends = await client.admin.listOffsets({ topic: TOPIC });
+  const ends = await client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC });
   const partitions = ends.map(({ partition, offset: until }) => ({
-    topic: TOPIC,
+    topic: DEFAULT_WORKLOAD_TOPIC,
     partition,
     until,
   }));
   const records: Stored[] = [];
   for await (const record of client.consumer({ partitions, from: 'earliest' })) {
-    const { [JOB_ID_HEADER]: jobId, [ORIGIN_HEADER]: origin } = stringHeaders(record);
+    const { [JOB_ID_HEADER]: jobId, [JOB_ORIGIN_HEADER]: origin } = stringHeaders(record);
     const value = String(record.value);
     records.push({ ...record, jobId: jobId ?? undefined, value, isCopy: origin !== undefined });
   }

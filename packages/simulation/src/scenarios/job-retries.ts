@@ -10,7 +10,7 @@
 import { RelevoError, stringHeaders } from '@relevo/client';
 import type { JobReceipt, Relevo } from '@relevo/client';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { ORIGIN_HEADER } from '@relevo/domain/queue-headers';
+import { JOB_ORIGIN_HEADER } from '@relevo/domain/queue-headers';
 import type { BrokerParts } from '@relevo/server/node-types';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { failOnAnomalies } from '../cluster/run.ts';
@@ -23,10 +23,10 @@ import { scriptedScenario } from '../workloads/rig.ts';
 import {
   bootActor,
   connectSdk,
-  pause,
+  sleepAsActor,
   createWorkloadContext,
 } from '../workloads/workload-context.ts';
-import type { Actor, WorkloadContext } from '../workloads/workload-context.ts';
+import type { SimulatedClientActor, WorkloadContext } from '../workloads/workload-context.ts';
 
 /** Each queue reads the topic of the same name. */
 const [WITH_LETTERS, WITHOUT] = ['jobs_kept', 'jobs_skipped'];
@@ -56,7 +56,7 @@ interface RetryStage extends WorkloadContext {
   readonly jobs: Job[];
 }
 
-export const jobRetriesRun: Scenario = scriptedScenario(
+export const jobRetriesScenario: Scenario = scriptedScenario(
   'job-retries',
   async ({ world, prng, start }) => {
     const { cluster, client } = await start({ settings: () => SETTINGS, isRecorded: () => true });
@@ -143,7 +143,7 @@ const originOf = ({ topic, partition, offset }: JobReceipt): string =>
   `${topic}:${partition}:${offset}`;
 
 /** Rejects as many records of each origin as the job's value says. */
-async function work(actor: Actor, started: Map<string, Set<number>>): Promise<void> {
+async function work(actor: SimulatedClientActor, started: Map<string, Set<number>>): Promise<void> {
   const client = await connectSdk(actor);
   const run = (group: string): Promise<void> =>
     client.queue({ group, topics: [group], lockMs: 2_000 }).run({
@@ -161,11 +161,11 @@ async function work(actor: Actor, started: Map<string, Set<number>>): Promise<vo
   await Promise.all(QUEUES.map(run));
 }
 
-async function operate(actor: Actor<RetryStage>): Promise<void> {
+async function operate(actor: SimulatedClientActor<RetryStage>): Promise<void> {
   const { stage, prng } = actor;
   const client = await connectSdk(actor);
   for (;;) {
-    await pause(actor, prng.between(0, 40));
+    await sleepAsActor(actor, prng.between(0, 40));
     const job = prng.pick(stage.jobs.slice(-6));
     const call = prng.chance(0.1)
       ? client.admin.queues.redrive(WITH_LETTERS)
@@ -232,7 +232,7 @@ async function readLines(client: Relevo): Promise<Map<string, number[]>> {
     // Without a dead-letter topic, not even a reader of uncommitted records may see a second copy.
     const isolation = topic === WITHOUT ? 'read_uncommitted' : 'read_committed';
     for await (const record of client.consumer({ partitions, from: 'earliest', isolation })) {
-      const origin = stringHeaders(record)[ORIGIN_HEADER] ?? originOf(record);
+      const origin = stringHeaders(record)[JOB_ORIGIN_HEADER] ?? originOf(record);
       lines.set(origin, [...(lines.get(origin) ?? []), record.offset]);
     }
   }

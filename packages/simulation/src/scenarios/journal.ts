@@ -13,17 +13,17 @@ import { readFile } from '@relevo/log/files/checkpoint-file';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { withJournal } from '@relevo/log/tools/journal-view';
+import { overlayJournalOnDisk } from '@relevo/log/tools/journal-view';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
-import { JournalRound } from '@relevo/log/journal/journal-round';
+import { JournalSyncRound } from '@relevo/log/journal/journal-round';
 import { batchesOf } from '@relevo/record/validate';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { Prng } from '../world/prng.ts';
-import type { EventOwner } from '../world/scheduler.ts';
+import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
 import type { World } from '../world/world.ts';
 
@@ -33,10 +33,13 @@ const NOW_MS = 1_750_000_000_000;
 const FIRST_ID = uuid('A'.repeat(22));
 const LATER_IDS = ['B', 'C'].map((letter) => uuid(letter.repeat(22)));
 
-export const journalRun: Scenario = scriptedScenario('journal', async ({ world, prng }) => {
-  const history = new JournalRun(world, prng);
-  for (let step = 0; step < STEPS; step++) await history.step();
-});
+export const writeAheadJournalScenario: Scenario = scriptedScenario(
+  'journal',
+  async ({ world, prng }) => {
+    const history = new JournalRun(world, prng);
+    for (let step = 0; step < STEPS; step++) await history.step();
+  },
+);
 
 /** The records that one log should have. `before` has its contents before truncations that a power cut may undo. */
 interface Model {
@@ -69,7 +72,7 @@ class JournalRun {
   readonly #models: Model[] = [0, 1, 2].map((partition) => newModel(partition, FIRST_ID));
   readonly #segmentBytes: number;
   readonly #failed: { readonly path: string; readonly bytes: Uint8Array }[] = [];
-  #owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
+  #owner: SimulatedEventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
   #directory: LogDirectory;
   #made = 0;
   readonly #inRound = new Set<PartitionLog>();
@@ -134,9 +137,9 @@ class JournalRun {
     if (this.#made % 2 === 0) void this.#runRound(log, model);
   }
 
-  /** Syncs the log in a `JournalRound` if it may join one. The next steps do not wait for that. */
+  /** Syncs the log in a `JournalSyncRound` if it may join one. The next steps do not wait for that. */
   async #runRound(log: PartitionLog, model: Model): Promise<void> {
-    const round = new JournalRound();
+    const round = new JournalSyncRound();
     if (this.#inRound.has(log) || !log.joinRound(round)) return;
     const owner = this.#owner;
     this.#inRound.add(log);
@@ -189,7 +192,7 @@ class JournalRun {
     this.#disk.fail({ operation: 'write', path: new RegExp(path) });
     await unless('offline', () => append(log, 'c'));
     await log.flush();
-    assertInRun(log.state === 'offline', 'L3: a log stays online after a failed write');
+    assertInSimulation(log.state === 'offline', 'L3: a log stays online after a failed write');
   }
 
   /** Runs some operations while writes fail with FULL, as if another program had filled the disk. */
@@ -224,7 +227,10 @@ class JournalRun {
 
   async #checkReads(log: PartitionLog, { name, values }: Model): Promise<void> {
     const found = await readValues(log);
-    assertInRun(found.join() === values.join(), `L5: a reader of ${name} gets other records`);
+    assertInSimulation(
+      found.join() === values.join(),
+      `L5: a reader of ${name} gets other records`,
+    );
   }
 
   async #restart(): Promise<void> {
@@ -243,10 +249,13 @@ class JournalRun {
     // Let the hung I/O finish. The process is already dead, so it sees none of the results.
     this.#disk.unhang();
     await this.#world.sleep(0);
-    const replayed = withJournal(this.#disk.port(), ROOT).disk;
+    const replayed = overlayJournalOnDisk(this.#disk.port(), ROOT).disk;
     for (const { path, bytes } of this.#failed) {
       const found = readFile(replayed, path)?.subarray(0, bytes.length);
-      assertInRun(found !== undefined && bytesEqual(found, bytes), `L6: ${path} has lost records`);
+      assertInSimulation(
+        found !== undefined && bytesEqual(found, bytes),
+        `L6: ${path} has lost records`,
+      );
     }
     this.#owner = { ...this.#owner, alive: true };
     this.#directory = this.#boot();
@@ -257,12 +266,18 @@ class JournalRun {
   async #checkRecovered(model: Model, least: number): Promise<void> {
     const { name, topicId, values, before } = model;
     const found = await readValues(this.#open(model));
-    assertInRun(found.length >= least, `L6: ${name} has ${found.length} of ${least} records`);
+    assertInSimulation(
+      found.length >= least,
+      `L6: ${name} has ${found.length} of ${least} records`,
+    );
     const isBeginning = (all: readonly string[]): boolean =>
       found.every((value, at) => value === all[at]);
-    assertInRun([values, ...before].some(isBeginning), `L1: ${name} has records that it never had`);
+    assertInSimulation(
+      [values, ...before].some(isBeginning),
+      `L1: ${name} has records that it never had`,
+    );
     const isMarked = this.#directory.wasTruncated(name, topicId);
-    assertInRun(this.#mayBeTorn || !isMarked, `L4: a kill has marked ${name} as truncated`);
+    assertInSimulation(this.#mayBeTorn || !isMarked, `L4: a kill has marked ${name} as truncated`);
     model.values = found;
     model.before = [];
     model.synced = model.acknowledged = found.length;
@@ -307,7 +322,7 @@ async function readValues(log: PartitionLog): Promise<string[]> {
   const values: string[] = [];
   while (values.length < log.logEndOffset) {
     const bytes = await log.read(values.length as Offset, 2000, log.logEndOffset, true);
-    assertInRun(bytes.length > 0, `L5: a reader of ${log.directory} gets nothing`);
+    assertInSimulation(bytes.length > 0, `L5: a reader of ${log.directory} gets nothing`);
     for (const { at, sizeInBytes } of batchesOf(bytes))
       for (const { value } of decodeRecords(bytes.subarray(at, at + sizeInBytes)))
         values.push(utf8Decode(defined(value ?? undefined, 'a value')));

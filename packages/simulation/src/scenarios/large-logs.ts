@@ -3,12 +3,12 @@
  * CPU time is scaled so that recovering 1 MB takes as long as about 100 MB would. During recovery,
  * heartbeats must be on time and no broker may be fenced. No acknowledged record may be lost.
  */
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { killAll } from '../faults/outages.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
+import { killNodesAtOnce } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 /** Heartbeats may be late by at most this much. */
 const LATE_MS_MAX = 300;
@@ -16,7 +16,7 @@ const VALUE_BYTES = 60_000;
 /** Interval of a broker's checkpoints. */
 const CHECKPOINT_MS = 5_000;
 
-export const largeLogsRun: Scenario = scriptedScenario(
+export const largeLogsScenario: Scenario = scriptedScenario(
   'large-logs',
   async ({ world, prng, start }) => {
     const partitions = prng.integer(2, 5);
@@ -24,7 +24,7 @@ export const largeLogsRun: Scenario = scriptedScenario(
     const settings = { 'log.segment.bytes': String(prng.pick([1_000_000, 2 ** 30])) };
     const rig = await start({ settings: () => settings });
     const { cluster } = rig;
-    const topic = await WrittenTopic.create(rig, {
+    const topic = await TopicUnderWriteLoad.create(rig, {
       topic: 'large',
       partitions,
       replicationFactor: 3,
@@ -42,21 +42,23 @@ export const largeLogsRun: Scenario = scriptedScenario(
       await world.sleep(prng.between(0, 2 * CHECKPOINT_MS));
       const one = prng.integer(0, 2);
       const ids = prng.chance(0.6) ? cluster.ids : [one];
-      await killAll(cluster, ids, prng.pick(['keep', 'lose']));
+      await killNodesAtOnce(cluster, ids, prng.pick(['keep', 'lose']));
       const nsPerByte = prng.integer(150, 300);
       for (const id of ids) cluster.process(id).cpuNsPerByte = nsPerByte;
       await world.sleep(prng.between(100, 3_000));
       const lines = world.recordLines();
       for (const id of ids) cluster.boot(id);
       const areOpen = (id: number): boolean =>
-        lines.some(({ event, process }) => event === 'logs are open' && process === hostOf(id));
+        lines.some(
+          ({ event, process }) => event === 'logs are open' && process === simulatedBrokerHost(id),
+        );
       await world.until('the logs are open', () => ids.every(areOpen), 2 * LIVENESS_TIMEOUT_MS);
       for (const id of ids) cluster.process(id).cpuNsPerByte = 0;
       await fill(VALUE_BYTES);
       for (const { event, fields, process } of lines) {
-        assertInRun(event !== 'broker fenced', 'a broker was fenced during its recovery');
+        assertInSimulation(event !== 'broker fenced', 'a broker was fenced during its recovery');
         const lateMs = event.startsWith('a heartbeat is late') ? Number(fields['lateMs']) : 0;
-        assertInRun(
+        assertInSimulation(
           lateMs <= LATE_MS_MAX,
           `a heartbeat of ${process} was ${lateMs} ms late during its recovery`,
         );

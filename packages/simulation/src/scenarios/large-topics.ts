@@ -5,12 +5,12 @@
  * the end every partition must have a leader and accept a record, and that record must be read.
  */
 import { RelevoError } from '@relevo/client';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 /** The error codes after which an admin call is retried: brokers are not registered yet, or did not answer. */
 const AGAIN: ReadonlySet<string> = new Set([
@@ -20,7 +20,7 @@ const AGAIN: ReadonlySet<string> = new Set([
   'NO_BROKER',
 ]);
 
-export const largeTopicsRun: Scenario = scriptedScenario(
+export const largeTopicsScenario: Scenario = scriptedScenario(
   'large-topics',
   async ({ world, prng, start }) => {
     const defaults = { firstElectionsPerEntry: prng.integer(1, 6) };
@@ -65,7 +65,7 @@ export const largeTopicsRun: Scenario = scriptedScenario(
         }),
       );
       const { length } = (await call(() => admin.describeTopic(topic))).partitions;
-      assertInRun(
+      assertInSimulation(
         length === partitions,
         `${topic} was created with ${length} of ${partitions} partitions`,
       );
@@ -93,7 +93,7 @@ export const largeTopicsRun: Scenario = scriptedScenario(
           ? []
           : [`${name} lacks leaders after its creation: ${led()} of ${partitions}`],
       );
-      const topic = new WrittenTopic(rig, name);
+      const topic = new TopicUnderWriteLoad(rig, name);
       await Promise.all(topic.partitions.map((partition) => topic.write(partition)));
       await topic.follow()();
     }

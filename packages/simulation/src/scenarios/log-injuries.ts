@@ -15,13 +15,13 @@ import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import { nextOffsetAt, batchSizeAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
-import type { RunStats, RunOptions } from '../cluster/run.ts';
+import type { SimulationRunStats, SimulationRunOptions } from '../cluster/run.ts';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
 import { Prng } from '../world/prng.ts';
-import type { EventOwner } from '../world/scheduler.ts';
+import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
 import { SimulationFailure } from '../world/world.ts';
 
@@ -33,12 +33,12 @@ const TOPIC_ID = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 const NOW_MS = 1_750_000_000_000;
 
 /** The name of a variant of this scenario that appends records and writes a checkpoint just before each stop. */
-export const UNSYNCED_TAILS = 'unsynced-tails';
+export const UNSYNCED_TAILS_PROFILE = 'unsynced-tails';
 
-export async function logInjuriesRun(
+export async function logDamageScenario(
   seed: number | string,
-  options: RunOptions = {},
-): Promise<RunStats> {
+  options: SimulationRunOptions = {},
+): Promise<SimulationRunStats> {
   const run = new LogDamageRun(seed, options);
   try {
     await run.run();
@@ -53,7 +53,7 @@ export async function logInjuriesRun(
 }
 
 interface Life {
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
   readonly directory: LogDirectory;
   readonly log: PartitionLog;
 }
@@ -65,7 +65,7 @@ class LogDamageRun {
   readonly #disk: SimulatedDisk;
   /** The segment size of this run. With large segments, recovery starts to read in the middle of one. */
   readonly #segmentBytes: number;
-  readonly #options: RunOptions;
+  readonly #options: SimulationRunOptions;
   /** Expected values, by offset. */
   #values: Map<number, string> = new Map();
   /** The offset below which the log has reported all records as synced. */
@@ -88,7 +88,7 @@ class LogDamageRun {
   readonly #older: Map<string, Uint8Array> = new Map();
   readonly #counts = { injuries: 0, noticed: 0, failedWrites: 0, powerCuts: 0 };
 
-  constructor(seed: number | string, options: RunOptions) {
+  constructor(seed: number | string, options: SimulationRunOptions) {
     this.#prng = new Prng(`log-injuries/${seed}`);
     this.#options = options;
     this.#segmentBytes = this.#prng.pick([900, 900, 12_000]);
@@ -97,7 +97,7 @@ class LogDamageRun {
     this.#disk.port().syncDirectoryNow('/');
   }
 
-  figures(): RunStats {
+  figures(): SimulationRunStats {
     const { injuries, noticed, failedWrites, powerCuts } = this.#counts;
     return {
       acknowledged: this.#acknowledged,
@@ -129,7 +129,13 @@ class LogDamageRun {
 
   /** Opens and checks the log. Returns undefined if the log reports damage that was really injected. */
   async #boot(): Promise<Life | undefined> {
-    const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
+    const owner: SimulatedEventOwner = {
+      name: 'b',
+      host: 'b',
+      alive: true,
+      paused: false,
+      held: [],
+    };
     try {
       const directory = this.#openDirectory(owner);
       const log = directory.openLog({
@@ -163,7 +169,7 @@ class LogDamageRun {
     this.#counts.noticed++;
   }
 
-  #openDirectory(owner: EventOwner): LogDirectory {
+  #openDirectory(owner: SimulatedEventOwner): LogDirectory {
     return LogDirectory.open(
       { root: ROOT, brokerId: brokerId(1), clusterId: 'one', newDirectoryId: () => TOPIC_ID },
       {
@@ -176,7 +182,8 @@ class LogDamageRun {
   }
 
   async #live({ owner, directory, log }: Life): Promise<void> {
-    if (this.#options.profile === UNSYNCED_TAILS) return this.#leaveTail({ owner, directory, log });
+    if (this.#options.profile === UNSYNCED_TAILS_PROFILE)
+      return this.#leaveTail({ owner, directory, log });
     const steps = this.#prng.integer(1, STEPS_MAX);
     for (let step = 0; step < steps && log.state === 'online'; step++) {
       this.events++;
@@ -361,7 +368,7 @@ class LogDamageRun {
     if (!this.#writeFailed && this.#prng.chance(0.4)) this.#damage();
   }
 
-  async #end(owner: EventOwner): Promise<void> {
+  async #end(owner: SimulatedEventOwner): Promise<void> {
     // One turn of the event loop completes all pending I/O, because this disk has no delays.
     await new Promise(setImmediate);
     owner.alive = false;
@@ -511,8 +518,8 @@ async function valuesOf(log: PartitionLog): Promise<Map<number, string>> {
     const bytes = await log.read(next, 4096, log.logEndOffset, true);
     if (bytes.length === 0)
       throw new Error(`offset ${next} of the log cannot be read, and no damage was reported`);
-    for (let at = 0; at < bytes.length; at += sizeInBytesAt(bytes, at)) {
-      const batch = bytes.subarray(at, at + sizeInBytesAt(bytes, at));
+    for (let at = 0; at < bytes.length; at += batchSizeAt(bytes, at)) {
+      const batch = bytes.subarray(at, at + batchSizeAt(bytes, at));
       for (const { offset, value } of decodeRecords(batch)) {
         values.set(offset, value === null ? '' : utf8Decode(value));
       }

@@ -6,19 +6,23 @@
  */
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
-import { cancelJobs, checkHandlerStarts, runLongJobs } from '../workloads/queues/long-workers.ts';
-import type { HandlerStart } from '../workloads/queues/long-workers.ts';
+import { runKafkaQueueWorker } from '../workloads/queues/kafka-worker.ts';
+import {
+  cancelJobs,
+  checkJobHandlerStarts,
+  runLongJobs,
+} from '../workloads/queues/long-workers.ts';
+import type { JobHandlerStart } from '../workloads/queues/long-workers.ts';
 import { JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { workOnRelay } from '../workloads/queues/relay-worker.ts';
+import { runRelayQueueWorker } from '../workloads/queues/relay-worker.ts';
 import { connectClient } from '../workloads/workload.ts';
 import { bootCluster, scenarioInWorld } from './staged.ts';
 
 const GRACE_MS = 3_000;
 const LONG_LOCKS = { lockMs: 15_000, isOrdered: false };
 
-export const longJobsRun: Scenario = scenarioInWorld(async (world) => {
+export const longJobsScenario: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('long-jobs');
   const cluster = bootCluster(world, () => ({
     ...QUEUE_SETTINGS,
@@ -26,8 +30,8 @@ export const longJobsRun: Scenario = scenarioInWorld(async (world) => {
     'group.consumer.session.timeout.ms': String(GRACE_MS),
     'log.roll.ms': '60000',
   }));
-  const starts: HandlerStart[] = [];
-  const unluckyStarts: HandlerStart[] = [];
+  const starts: JobHandlerStart[] = [];
+  const unluckyStarts: JobHandlerStart[] = [];
   const delay = world.prng.split('delay').pick(['none', 'none', 'failover', 'claim'] as const);
   // With free slots, a worker starts the jobs of a late one as soon as the leader gives them up.
   const concurrency = delay === 'claim' ? 200 : 6;
@@ -46,7 +50,7 @@ export const longJobsRun: Scenario = scenarioInWorld(async (world) => {
       unlucky: (actor) => runLongJobs(actor, unluckyStarts, concurrency),
       canceller: cancelJobs,
       ...(delay === 'none' &&
-        prng.pick([{}, {}, { relay: workOnRelay }, { kafka: workWithKafka }])),
+        prng.pick([{}, {}, { relay: runRelayQueueWorker }, { kafka: runKafkaQueueWorker }])),
     },
   });
   await workload.untilHealthy();
@@ -84,7 +88,7 @@ export const longJobsRun: Scenario = scenarioInWorld(async (world) => {
     world.process('unlucky').pause();
     await changeLeader();
     const changedMs = world.nowMs;
-    const isTakenOver = ({ job, atMs }: HandlerStart): boolean =>
+    const isTakenOver = ({ job, atMs }: JobHandlerStart): boolean =>
       atMs > changedMs + GRACE_MS && unluckyStarts.some((each) => each.job === job);
     while (world.nowMs < changedMs + 2 * GRACE_MS && !starts.some(isTakenOver))
       await world.sleep(20);
@@ -102,5 +106,5 @@ export const longJobsRun: Scenario = scenarioInWorld(async (world) => {
     for (let round = prng.integer(1, 2); round > 0; round--) await changeLeader();
     await hurt;
   }
-  failOnAnomalies([...checkHandlerStarts(starts, await workload.finish())]);
+  failOnAnomalies([...checkJobHandlerStarts(starts, await workload.finish())]);
 });

@@ -5,15 +5,15 @@
  */
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { CLUSTER_SECRET, addressOf, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
-import { probeLeases } from '../workloads/lease-probes.ts';
+import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC, connectClient } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
 
 const BROKERS = [0, 1, 2];
@@ -32,7 +32,7 @@ const SETTINGS = {
 const LEASES_END_MS = 4_500;
 const SERVED_WITHIN_MS = 3_000;
 
-export const lostQuorumRun: Scenario = scriptedScenario(
+export const lostQuorumScenario: Scenario = scriptedScenario(
   'lost-quorum',
   async ({ world, prng, start }) => {
     const voters = prng.chance(0.3) ? [3, 4, 5] : [3];
@@ -47,7 +47,7 @@ export const lostQuorumRun: Scenario = scriptedScenario(
     const brokers = BROKERS.map(addressOf);
     const client = await connectClient(world, 'canary', brokers);
     const group = new GroupWorkload(world, prng, {
-      topic: TOPIC,
+      topic: DEFAULT_WORKLOAD_TOPIC,
       group: 'billing',
       brokers,
       keys: 1,
@@ -57,14 +57,17 @@ export const lostQuorumRun: Scenario = scriptedScenario(
       workMs: 1,
     });
     await group.start(client);
-    const flood = await WrittenTopic.create(
+    const flood = await TopicUnderWriteLoad.create(
       { ...rig, client: await connectClient(world, 'greedy', brokers) },
       { topic: 'flood', partitions: PARTITIONS },
     );
     await flood.write(0);
     await cluster.until(() => (group.ledger.deliveredCount > 0 ? [] : ['the group has no record']));
     await cluster.untilFullyHealthy();
-    const stops = [probeLeases(cluster), await beGreedy(rig, flood, prng.split('greed'))];
+    const stops = [
+      probeReplacedLeaderReads(cluster),
+      await beGreedy(rig, flood, prng.split('greed')),
+    ];
 
     let restoreQuorum = await loseQuorum(rig, prng);
     await world.sleep(LEASES_END_MS);
@@ -103,7 +106,8 @@ async function loseQuorum({ world, cluster }: ClusterFixture, prng: Prng): Promi
   const spared = voters.length > 1 && prng.chance(0.5) ? prng.pick(voters) : undefined;
   const ends: (() => void)[] = [];
   for (const id of voters) {
-    if (kind === 'unreachable') ends.push(world.cut(hostOf(id), BROKERS.map(hostOf)));
+    if (kind === 'unreachable')
+      ends.push(world.cut(simulatedBrokerHost(id), BROKERS.map(simulatedBrokerHost)));
     else if (id !== spared) ends.push(await beginOutage(cluster, id, kind));
   }
   return () => ends.forEach((end) => end());
@@ -114,15 +118,16 @@ function splitNetwork({ world, cluster }: ClusterFixture, prng: Prng): void {
   const first = prng.pick(BROKERS);
   const side = prng.chance(0.5) ? [first] : BROKERS.filter((id) => id !== first);
   const others = prng.pick([cluster.voters, BROKERS, cluster.ids, cluster.ids]);
-  const hosts = others.filter((id) => !side.includes(id)).map(hostOf);
+  const hosts = others.filter((id) => !side.includes(id)).map(simulatedBrokerHost);
   const way = prng.pick(['both', 'both', 'out', 'into']);
-  for (const id of side) world.cut(hostOf(id), hosts, { out: way !== 'into', into: way !== 'out' });
+  for (const id of side)
+    world.cut(simulatedBrokerHost(id), hosts, { out: way !== 'into', into: way !== 'out' });
 }
 
 /** Sends bursts of records and of requests for all metadata, each of which keeps a broker's thread busy. */
 async function beGreedy(
   { world, cluster }: ClusterFixture,
-  flood: WrittenTopic,
+  flood: TopicUnderWriteLoad,
   prng: Prng,
 ): Promise<() => Promise<void>> {
   const cpuNsPerByte = prng.pick([200, 1_000, 3_000]);

@@ -6,14 +6,14 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import { journalNumber } from '@relevo/log/journal/journal-reader';
-import { batchesIn, replicaDirectoryOf } from '../checkers/replica-checker.ts';
-import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { storedBatchesInFile, replicaDirectoryOf } from '../checkers/replica-checker.ts';
+import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
-import { killAll } from '../faults/outages.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
+import { killNodesAtOnce } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 
@@ -21,7 +21,7 @@ const PARTITIONS = 4;
 /** Long enough for a checkpoint to be written, which lets a broker notice if earlier records go missing. */
 const PAST_CHECKPOINT_MS = 6_000;
 
-export const lostSectorsRun: Scenario = scriptedScenario(
+export const lostDiskSectorsScenario: Scenario = scriptedScenario(
   'lost-sectors',
   async ({ world, prng, start }) => {
     const settings = prng.chance(0.5) ? {} : { 'log.young.bytes.max': '0' };
@@ -30,8 +30,8 @@ export const lostSectorsRun: Scenario = scriptedScenario(
     const brokers = world.prng.split('brokers').chance(0.5) ? 3 : 5;
     const rig = await start({ brokers, settings: () => settings });
     const { cluster } = rig;
-    const topic = await WrittenTopic.create(rig, {
-      topic: TOPIC,
+    const topic = await TopicUnderWriteLoad.create(rig, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
       partitions: PARTITIONS,
       replicationFactor: 3,
     });
@@ -51,16 +51,16 @@ export const lostSectorsRun: Scenario = scriptedScenario(
   },
 );
 
-async function restartAll(cluster: CheckedCluster, prng: Prng): Promise<void> {
+async function restartAll(cluster: InvariantCheckedCluster, prng: Prng): Promise<void> {
   const ids = [...cluster.ids];
-  await killAll(cluster, ids, prng.pick(['keep', 'lose']));
+  await killNodesAtOnce(cluster, ids, prng.pick(['keep', 'lose']));
   const victim = prng.pick(ids);
   loseEnds(cluster, victim, prng);
   // Often start the victim first, when no other replica can take over yet.
   if (prng.chance(0.5)) ids.sort((a, b) => Number(b === victim) - Number(a === victim));
   // Sometimes start a partition's other replicas late, so that the damaged one is alone at first.
   const held = cluster
-    .partitions(TOPIC)
+    .partitions(DEFAULT_WORKLOAD_TOPIC)
     .filter(({ replicas }) => replicas.some((id) => id === victim));
   const isAlone = ids.length > 3 && !prng.chance(0.3) && held.length > 0;
   const late: readonly number[] = isAlone
@@ -76,12 +76,12 @@ async function restartAll(cluster: CheckedCluster, prng: Prng): Promise<void> {
   await Promise.all(ids.map(boot));
 }
 
-function loseEnds(cluster: CheckedCluster, victim: number, prng: Prng): void {
+function loseEnds(cluster: InvariantCheckedCluster, victim: number, prng: Prng): void {
   const { disk, dataDir } = cluster.replica(victim);
   const note = (kind: string, what: string): void => {
     cluster.damage.markCorrupted(victim);
     cluster.world.count(kind);
-    cluster.world.note('injury', hostOf(victim), what);
+    cluster.world.note('injury', simulatedBrokerHost(victim), what);
   };
   /** Zeroes some sectors from a random position, most often up to the end of the file. */
   const loseSectors = (kind: string, path: string): void => {
@@ -96,7 +96,7 @@ function loseEnds(cluster: CheckedCluster, victim: number, prng: Prng): void {
   };
   /** Cuts a file at a batch boundary, so that what is left looks complete. */
   const loseBatches = (path: string): void => {
-    const starts = batchesIn(disk.contents(path), path).map(({ position }) => position);
+    const starts = storedBatchesInFile(disk.contents(path), path).map(({ position }) => position);
     if (starts.length === 0) return;
     const size = prng.pick(starts);
     disk.shorten(path, size);
@@ -105,7 +105,7 @@ function loseEnds(cluster: CheckedCluster, victim: number, prng: Prng): void {
   for (const { name } of disk.list(dataDir))
     if (journalNumber(name) !== undefined) loseSectors('journals', `${dataDir}/${name}`);
   for (let partition = 0; partition < PARTITIONS; partition++) {
-    const directory = replicaDirectoryOf(dataDir, partitionName(TOPIC, partition));
+    const directory = replicaDirectoryOf(dataDir, partitionName(DEFAULT_WORKLOAD_TOPIC, partition));
     if (disk.lookup(directory) === undefined || prng.chance(0.3)) continue;
     const last = disk.list(directory).findLast(({ name }) => name.endsWith('.log'));
     if (last === undefined) continue;

@@ -12,10 +12,10 @@ import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { identifyPartition, fitsDirectoryName } from '@relevo/log/files/partition-directory';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { killAll } from '../faults/outages.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
+import { killNodesAtOnce } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
 
 /** Time in which each broker must have exactly the directories of its replicas. */
@@ -41,77 +41,84 @@ const ODD_NAMES = [
 const UNPORTABLE_NAMES = ['orders', 'Orders', 'ORDERS', 'nul.1', 'NUL.1'];
 const LENGTHS = [1, 20, 180, 181, 222, 223, 240, 248, 249];
 
-export const namesRun: Scenario = scriptedScenario('names', async ({ world, prng, start }) => {
-  const retentionMs = prng.pick([0, 500, 5_000]);
-  for (const id of [0, 1, 2]) world.process(hostOf(id)).disk.image.ignoresCase = prng.chance(0.5);
-  const settings = { 'deleted.topic.directory.retention.ms': String(retentionMs) };
-  const rig = await start({ settings: () => settings, hasOddDirectories: true });
-  const { cluster, client } = rig;
-  const topics = new Map<string, WrittenTopic>();
+export const topicNamesScenario: Scenario = scriptedScenario(
+  'names',
+  async ({ world, prng, start }) => {
+    const retentionMs = prng.pick([0, 500, 5_000]);
+    for (const id of [0, 1, 2])
+      world.process(simulatedBrokerHost(id)).disk.image.ignoresCase = prng.chance(0.5);
+    const settings = { 'deleted.topic.directory.retention.ms': String(retentionMs) };
+    const rig = await start({ settings: () => settings, hasOddDirectories: true });
+    const { cluster, client } = rig;
+    const topics = new Map<string, TopicUnderWriteLoad>();
 
-  async function create(topic: string): Promise<void> {
-    if (topics.has(topic)) return;
-    try {
-      topics.set(
-        topic,
-        await WrittenTopic.create(rig, {
+    async function create(topic: string): Promise<void> {
+      if (topics.has(topic)) return;
+      try {
+        topics.set(
           topic,
-          partitions: prng.integer(1, 3),
-          replicationFactor: 3,
-        }),
+          await TopicUnderWriteLoad.create(rig, {
+            topic,
+            partitions: prng.integer(1, 3),
+            replicationFactor: 3,
+          }),
+        );
+      } catch (error) {
+        if (!(error instanceof RelevoError) || error.code !== 'INVALID_TOPIC_EXCEPTION')
+          throw error;
+      }
+    }
+
+    function remove(topic: string): Promise<unknown> {
+      topics.delete(topic);
+      return world.within(
+        'a topic is deleted',
+        LIVENESS_TIMEOUT_MS,
+        client.admin.deleteTopic(topic, { purge: true }),
       );
-    } catch (error) {
-      if (!(error instanceof RelevoError) || error.code !== 'INVALID_TOPIC_EXCEPTION') throw error;
     }
-  }
 
-  function remove(topic: string): Promise<unknown> {
-    topics.delete(topic);
-    return world.within(
-      'a topic is deleted',
-      LIVENESS_TIMEOUT_MS,
-      client.admin.deleteTopic(topic, { purge: true }),
-    );
-  }
-
-  async function disturb(): Promise<void> {
-    const kind = prng.pick([
-      'powerCutAll',
-      'powerCutAll',
-      'deletedMeanwhile',
-      'oldLayout',
-    ] as const);
-    world.note('fault', 'scenario', kind);
-    const victims = kind === 'deletedMeanwhile' ? [prng.pick(cluster.ids)] : cluster.ids;
-    await killAll(cluster, victims, 'lose');
-    if (kind === 'deletedMeanwhile') {
-      for (const topic of [...topics.keys()]) if (prng.chance(0.5)) await remove(topic);
-    } else if (kind === 'oldLayout') {
-      for (const { disk, dataDir } of cluster.replicas()) toOldLayout(disk.port(), dataDir);
-      cluster.bootAll();
-      // Cuts the power during the migration of the layout, or just after it.
-      await world.sleep(prng.pick([0, 0.01, 1, 50]) * prng.float());
-      await killAll(cluster, victims, 'lose');
+    async function disturb(): Promise<void> {
+      const kind = prng.pick([
+        'powerCutAll',
+        'powerCutAll',
+        'deletedMeanwhile',
+        'oldLayout',
+      ] as const);
+      world.note('fault', 'scenario', kind);
+      const victims = kind === 'deletedMeanwhile' ? [prng.pick(cluster.ids)] : cluster.ids;
+      await killNodesAtOnce(cluster, victims, 'lose');
+      if (kind === 'deletedMeanwhile') {
+        for (const topic of [...topics.keys()]) if (prng.chance(0.5)) await remove(topic);
+      } else if (kind === 'oldLayout') {
+        for (const { disk, dataDir } of cluster.replicas()) toOldLayout(disk.port(), dataDir);
+        cluster.bootAll();
+        // Cuts the power during the migration of the layout, or just after it.
+        await world.sleep(prng.pick([0, 0.01, 1, 50]) * prng.float());
+        await killNodesAtOnce(cluster, victims, 'lose');
+      }
+      for (const id of victims) cluster.boot(id);
     }
-    for (const id of victims) cluster.boot(id);
-  }
 
-  for (let round = prng.integer(2, 4); round > 0; round--) {
-    for (let step = prng.integer(2, 5); step > 0; step--) {
-      const known = [...topics.keys()];
-      if (known.length < TOPICS_MAX) await create(drawName(prng));
-      if (known.length > 1 && prng.chance(0.2)) await remove(prng.pick(known));
-      for (const topic of topics.values())
-        await topic.writeSome(world.prng.split(`${round}/${step}`), 1);
+    for (let round = prng.integer(2, 4); round > 0; round--) {
+      for (let step = prng.integer(2, 5); step > 0; step--) {
+        const known = [...topics.keys()];
+        if (known.length < TOPICS_MAX) await create(drawName(prng));
+        if (known.length > 1 && prng.chance(0.2)) await remove(prng.pick(known));
+        for (const topic of topics.values())
+          await topic.writeSome(world.prng.split(`${round}/${step}`), 1);
+      }
+      await disturb();
+      await cluster.until(() => cluster.healthProblems());
     }
-    await disturb();
-    await cluster.until(() => cluster.healthProblems());
-  }
-  const untidy = (): string[] =>
-    cluster.replicas().flatMap((replica) => wrongDirectories(replica, [...topics.values()]));
-  await cluster.until(untidy, retentionMs + TIDY_WITHIN_MS);
-  for (const topic of topics.values()) await topic.readAll();
-});
+    const untidy = (): string[] =>
+      cluster
+        .replicas()
+        .flatMap((replica) => wrongPartitionDirectories(replica, [...topics.values()]));
+    await cluster.until(untidy, retentionMs + TIDY_WITHIN_MS);
+    for (const topic of topics.values()) await topic.readAll();
+  },
+);
 
 function drawName(prng: Prng): string {
   if (prng.chance(0.4)) return prng.pick(UNPORTABLE_NAMES);
@@ -121,9 +128,9 @@ function drawName(prng: Prng): string {
 }
 
 /** Lists a broker's missing and surplus partition directories. It assumes that the broker hosts all partitions. */
-export function wrongDirectories(
+export function wrongPartitionDirectories(
   { broker, disk, dataDir }: ReplicaOnDisk,
-  topics: readonly WrittenTopic[],
+  topics: readonly TopicUnderWriteLoad[],
 ): string[] {
   const isNeeded = new Map([[QUORUM_DIRECTORY, true]]);
   for (const topic of topics)

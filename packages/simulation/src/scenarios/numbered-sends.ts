@@ -23,9 +23,9 @@ import type { InitProducerIdResponse, Receipt, SendRequest } from '@relevo/rpc/g
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
-import { consumePlainly } from '../workloads/plain-reader.ts';
+import { callConsumeRpc } from '../workloads/plain-reader.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
 
@@ -45,11 +45,14 @@ interface Written {
   readonly receipts: readonly Receipt[];
 }
 
-export const numberedSendsRun: Scenario = scriptedScenario(
+export const sequencedSendsScenario: Scenario = scriptedScenario(
   'numbered-sends',
   async ({ world, prng, start }) => {
     const { cluster, client } = await start();
-    const { topicId } = await client.admin.createTopic({ topic: TOPIC, partitions: PARTITIONS });
+    const { topicId } = await client.admin.createTopic({
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      partitions: PARTITIONS,
+    });
     const written: Written[] = [];
     const bootCaller = async (name: string): Promise<RawProducer> => {
       const ports = await world.boot(name);
@@ -121,7 +124,7 @@ function checkReceipts(written: readonly Written[], found: readonly ConsumedReco
   for (const { partition, values, receipts } of written) {
     values.forEach((value, at) => {
       const [record, second] = places.get(value) ?? [];
-      const name = partitionName(TOPIC, partition);
+      const name = partitionName(DEFAULT_WORKLOAD_TOPIC, partition);
       if (record === undefined)
         throw new Error(
           `lost-write: "${value}" of ${name} is missing (acknowledged at ${show(receipts[at])}; read ${found.filter((each) => each.partition === partition).length} records of the partition)`,
@@ -190,7 +193,7 @@ class RawProducer {
     const { ports, prng } = this.deps;
     const timestampMs = ageMs > 0 || prng.chance(0.5) ? ports.clock.wallMs() - ageMs : undefined;
     const records = values.map((value) => plainRecord({ value: utf8Encode(value), timestampMs }));
-    return sendRequest({ topic: TOPIC, records, timeoutMs: 2_000, ...numbers });
+    return sendRequest({ topic: DEFAULT_WORKLOAD_TOPIC, records, timeoutMs: 2_000, ...numbers });
   }
 
   /** Gets a new producer id and epoch. It asks broker `giver` first, and retries at random brokers. */
@@ -253,11 +256,11 @@ async function readAll({ deps: { channels, world } }: RawProducer): Promise<Cons
   for (let attempt = 0; ; attempt++) {
     const found: ConsumedRecord[] = [];
     const request = {
-      topic: TOPIC,
+      topic: DEFAULT_WORKLOAD_TOPIC,
       from: { case: 'earliest', value: true },
       stopAtEnd: true,
     } as const;
-    const error = await consumePlainly(
+    const error = await callConsumeRpc(
       channelOf(channels, attempt % channels.length),
       request,
       (record) => found.push(record),
@@ -271,7 +274,7 @@ async function readAll({ deps: { channels, world } }: RawProducer): Promise<Cons
 const show = (at: Pick<Receipt, 'partition' | 'offset' | 'timestampMs'> | undefined): string =>
   at === undefined
     ? 'nothing'
-    : `${partitionName(TOPIC, at.partition)}@${at.offset}, ${at.timestampMs}`;
+    : `${partitionName(DEFAULT_WORKLOAD_TOPIC, at.partition)}@${at.offset}, ${at.timestampMs}`;
 
 const channelOf = (channels: readonly Channel[], id: number): Channel =>
   defined(channels[id], 'a channel to each broker');

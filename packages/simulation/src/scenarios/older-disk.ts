@@ -5,17 +5,17 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 /** Four brokers, of which the first three are also controllers. */
 const NODES = { brokers: 4, voters: [0, 1, 2] };
 
-export const olderDiskRun: Scenario = scriptedScenario(
+export const olderDiskCopyScenario: Scenario = scriptedScenario(
   'older-disk',
   async ({ world, prng, start }) => {
     let isRefused = false;
@@ -28,8 +28,8 @@ export const olderDiskRun: Scenario = scriptedScenario(
       },
     });
     const { cluster } = rig;
-    const topic = await WrittenTopic.create(rig, {
-      topic: TOPIC,
+    const topic = await TopicUnderWriteLoad.create(rig, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
       partitions: 3,
       replicationFactor: 3,
     });
@@ -43,7 +43,7 @@ export const olderDiskRun: Scenario = scriptedScenario(
       await topic.writeSome(prng, prng.integer(5, 40));
       await process.kill({ unsynced: prng.chance(0.5) ? 'lose' : 'keep' });
       await world.sleep(prng.between(0, 3000));
-      world.note('injury', hostOf(id), 'the disk was replaced by an older copy');
+      world.note('injury', simulatedBrokerHost(id), 'the disk was replaced by an older copy');
       process.disk.restore(older);
       cluster.damage.markCorrupted(id);
       cluster.damage.olderCopies.add(id);

@@ -6,15 +6,15 @@
  * After a shortage, writes are acknowledged and all replicas are in sync within `RECOVERY_MS`.
  */
 import { messageOf } from '@relevo/base/errors';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { beginDescriptorShortage } from '../faults/descriptors.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
 
 /** A follower retries a refused append after 5 s, and a leader may wait 10 s for eligible leaders. */
@@ -28,7 +28,7 @@ const SMALL_SEGMENTS = { 'segment.bytes': '65536' };
 const RECORD_BYTES = 14_000;
 const TABLE = 'table';
 
-export const openFilesRun: Scenario = scriptedScenario(
+export const openFileLimitScenario: Scenario = scriptedScenario(
   'open-files',
   async ({ world, prng, start }) => {
     const brokers = prng.pick([1, 3, 3]);
@@ -37,7 +37,11 @@ export const openFilesRun: Scenario = scriptedScenario(
     const { cluster, client } = rig;
     const shape = { partitions: 2, replicationFactor: brokers };
     const topics = [
-      await WrittenTopic.create(rig, { ...shape, topic: TOPIC, config: SMALL_SEGMENTS }),
+      await TopicUnderWriteLoad.create(rig, {
+        ...shape,
+        topic: DEFAULT_WORKLOAD_TOPIC,
+        config: SMALL_SEGMENTS,
+      }),
     ];
     const config = {
       ...SMALL_SEGMENTS,
@@ -62,8 +66,8 @@ export const openFilesRun: Scenario = scriptedScenario(
       });
       await world.sleep(prng.between(0, 1_500));
       const end = await beginShortages(rig, prng);
-      const create = (): Promise<WrittenTopic> =>
-        WrittenTopic.create(rig, { ...shape, topic: `new-${round}` });
+      const create = (): Promise<TopicUnderWriteLoad> =>
+        TopicUnderWriteLoad.create(rig, { ...shape, topic: `new-${round}` });
       const created = create().catch(async (error: unknown) => {
         // A broker that was just restarted does not count yet.
         if (!messageOf(error).includes('live brokers')) throw error;
@@ -113,6 +117,6 @@ async function beginShortages({ world, cluster }: ClusterFixture, prng: Prng): P
 function checkNoneOffline({ cluster }: ClusterFixture): void {
   for (const id of cluster.ids) {
     const warnings = cluster.process(id).alive ? (cluster.node(id)?.warnings() ?? []) : [];
-    assertInRun(warnings.length === 0, `failed-open: on node ${id}, ${warnings.join('; ')}`);
+    assertInSimulation(warnings.length === 0, `failed-open: on node ${id}, ${warnings.join('; ')}`);
   }
 }

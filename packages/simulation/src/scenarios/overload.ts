@@ -3,32 +3,32 @@
  * seconds, and runs only briefly in between. Records must keep reaching a consumer. The checks of
  * `failover` apply too.
  */
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import type { World } from '../world/world.ts';
 import { drawFailoverPlan } from './failover-plan.ts';
-import { failoverRun } from './failover.ts';
+import { failoverScenario } from './failover.ts';
 
 const OVERLOAD_MS = 120_000;
 const PARTITIONS = 3;
 /** The longest time that a partition may go without a new record, as a multiple of the longest node stall. */
 const GAP_STALLS_MAX = 10;
 
-export const overloadRun: Scenario = (seed, options) => {
+export const overloadScenario: Scenario = (seed, options) => {
   const drawn = drawFailoverPlan(new Prng(seed).split('plan'));
   const load = { partitions: PARTITIONS, producers: 1, sendEveryMs: 20, valueBytesMax: 20 };
-  return failoverRun(seed, {
+  return failoverScenario(seed, {
     ...options,
     plan: { ...drawn, ...load, deliveryTimeoutMs: 2 * OVERLOAD_MS, rounds: [] },
     companion: async (rig) => {
       const stallMaxMs = rig.world.prng.split('overload').pick([1_000, 2_000, 3_000]);
       const gapMs = await longestGapMs(rig, stallMaxMs);
       rig.world.count('longest time without a record, ms', gapMs);
-      assertInRun(
+      assertInSimulation(
         gapMs <= GAP_STALLS_MAX * stallMaxMs,
         `a partition delivered no record for ${gapMs} ms`,
       );
@@ -37,7 +37,7 @@ export const overloadRun: Scenario = (seed, options) => {
 };
 
 /** Stalls a process again and again, until `forMs` have passed. */
-export async function stallRepeatedly(
+export async function stallProcessRepeatedly(
   world: World,
   process: SimulatedProcess,
   { forMs, stallMaxMs }: { readonly forMs: number; readonly stallMaxMs: number },
@@ -75,7 +75,7 @@ async function longestGapMs(
   const lastMs = Array.from({ length: PARTITIONS }, () => world.nowMs);
   let gapMs = 0;
   const measure = (): void => void (gapMs = Math.max(gapMs, world.nowMs - Math.min(...lastMs)));
-  const consumer = client.consumer({ topics: [TOPIC], from: 'earliest' });
+  const consumer = client.consumer({ topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' });
   const reading = (async (): Promise<void> => {
     for await (const { partition } of consumer) {
       measure();
@@ -84,7 +84,9 @@ async function longestGapMs(
   })();
   await world.sleep(1_000);
   const stalls = { forMs: OVERLOAD_MS, stallMaxMs };
-  await Promise.all(cluster.ids.map((id) => stallRepeatedly(world, cluster.process(id), stalls)));
+  await Promise.all(
+    cluster.ids.map((id) => stallProcessRepeatedly(world, cluster.process(id), stalls)),
+  );
   measure();
   await consumer.close();
   await reading;

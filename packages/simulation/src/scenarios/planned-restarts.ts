@@ -3,17 +3,17 @@
  * another address, and the next one stops as soon as that node is ready. DNS is stale meanwhile. No
  * running broker may be fenced, and no write may wait long.
  */
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
-import { printFields } from '../world/world.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
+import { formatTranscriptFields } from '../world/world.ts';
 
 const WRITE_MAX_MS = 1_000;
 
-export const plannedRestartsRun: Scenario = scriptedScenario(
+export const plannedRestartsScenario: Scenario = scriptedScenario(
   'restarts',
   async ({ world, prng, start }) => {
     const ttlMs = prng.chance(0.2) ? 30_000 : 5_000;
@@ -35,9 +35,16 @@ export const plannedRestartsRun: Scenario = scriptedScenario(
         topic: 'single',
         assignment: cluster.ids.map((id) => [id]),
       });
-    world.note('phase', 'scenario', printFields({ brokers, isNeeded, ...addressChanges }));
+    world.note(
+      'phase',
+      'scenario',
+      formatTranscriptFields({ brokers, isNeeded, ...addressChanges }),
+    );
 
-    const topic = await WrittenTopic.create(rig, { topic: TOPIC, partitions: brokers });
+    const topic = await TopicUnderWriteLoad.create(rig, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      partitions: brokers,
+    });
     await cluster.untilFullyHealthy();
     const untilRead = topic.follow();
     const writers = topic.partitions.map((partition) =>
@@ -45,7 +52,10 @@ export const plannedRestartsRun: Scenario = scriptedScenario(
         const sinceMs = world.nowMs;
         await topic.write(partition);
         const tookMs = Math.round(world.nowMs - sinceMs);
-        assertInRun(tookMs <= WRITE_MAX_MS, `slow-write: partition ${partition} took ${tookMs} ms`);
+        assertInSimulation(
+          tookMs <= WRITE_MAX_MS,
+          `slow-write: partition ${partition} took ${tookMs} ms`,
+        );
         await world.sleep(prng.between(50, 600));
       }),
     );
@@ -53,7 +63,7 @@ export const plannedRestartsRun: Scenario = scriptedScenario(
     let stopped: number | undefined;
     world.logListeners.add(({ event, fields }) => {
       if (event === 'broker fenced' && fields['broker'] !== stopped)
-        world.fail(new Error(`healthy-fenced: ${printFields(fields)}`));
+        world.fail(new Error(`healthy-fenced: ${formatTranscriptFields(fields)}`));
     });
     for (const id of prng.shuffled(cluster.ids)) {
       stopped = id;

@@ -6,20 +6,20 @@ import { assert, defined } from '@relevo/base/assert';
 import { brokerId, producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { SILENT_LOGGER } from '@relevo/base/ports';
-import { StateBudgets } from '@relevo/base/state-budgets';
-import { isLastingProducerId, withLastingMark } from '@relevo/domain/lasting-ids';
+import { StateMemoryBudgets } from '@relevo/base/state-budgets';
+import { isLastingProducerId, withLastingProducerIdMark } from '@relevo/domain/lasting-ids';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { ProducerBudget } from '@relevo/log/producers/producer-budget';
-import { bytesOf } from '@relevo/log/producers/producer-entry';
+import { ProducerStateMemoryBudget } from '@relevo/log/producers/producer-budget';
+import { producerEntryHeapBytes } from '@relevo/log/producers/producer-entry';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import type { Scenario } from '../cluster/run.ts';
 import { Prng } from '../world/prng.ts';
-import type { EventOwner } from '../world/scheduler.ts';
+import type { SimulatedEventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
 import { SimulatedMetrics } from '../world/simulated-metrics.ts';
 import { SimulationFailure } from '../world/world.ts';
@@ -33,7 +33,7 @@ const HEAP_BYTES = 320_000;
 /** The most batches to write for producers whose state cannot be evicted, such as transactional ones. */
 const KEPT_MAX = 12;
 
-export const producerBudgetRun: Scenario = async (seed) => {
+export const producerBudgetScenario: Scenario = async (seed) => {
   const run = new BudgetRun(new Prng(`producer-budget/${seed}`));
   try {
     for (let step = 0; step < STEPS; step++) await run.step();
@@ -61,8 +61,8 @@ interface Written {
 }
 
 interface Life {
-  readonly owner: EventOwner;
-  readonly budgets: StateBudgets;
+  readonly owner: SimulatedEventOwner;
+  readonly budgets: StateMemoryBudgets;
   readonly directory: LogDirectory;
   readonly logs: readonly PartitionLog[];
 }
@@ -118,7 +118,13 @@ class BudgetRun {
   }
 
   #boot(): Life {
-    const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
+    const owner: SimulatedEventOwner = {
+      name: 'b',
+      host: 'b',
+      alive: true,
+      paused: false,
+      held: [],
+    };
     // After each restart, the clocks have a different origin.
     const originMs = this.#prng.integer(0, 1e9);
     const now = (): number => originMs + this.nowMs;
@@ -133,10 +139,10 @@ class BudgetRun {
       },
       { ...deps, disk: this.#disk.port(owner), crc32c },
     );
-    const budgets = new StateBudgets(HEAP_BYTES);
+    const budgets = new StateMemoryBudgets(HEAP_BYTES);
     const metrics = new SimulatedMetrics();
     directory.limitProducers(
-      new ProducerBudget(MIN_AGE_MS, { ...deps, metrics, stateBudgets: budgets }),
+      new ProducerStateMemoryBudget(MIN_AGE_MS, { ...deps, metrics, stateBudgets: budgets }),
     );
     const config = { ...DEFAULT_LOG_CONFIG, segmentBytes: 8000 };
     const logs = PARTITIONS.map((partition) =>
@@ -185,7 +191,7 @@ class BudgetRun {
     const numbers = {
       producerId:
         last?.producerId ??
-        producerId(withLastingMark(++this.#serial * 256, keeps && !isTransactional)),
+        producerId(withLastingProducerIdMark(++this.#serial * 256, keeps && !isTransactional)),
       producerEpoch: producerEpoch(0),
       baseSequence: (last?.lastSequence ?? -1) + 1,
     };
@@ -205,7 +211,7 @@ class BudgetRun {
   #check(): void {
     const { budgets, logs } = this.#life;
     const entries = logs.flatMap((log) => log.producers.entries());
-    const bytes = entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
+    const bytes = entries.reduce((sum, entry) => sum + producerEntryHeapBytes(entry), 0);
     assert(bytes === budgets.usedBytes('producers'), 'the budget counts what the logs hold');
     assert(bytes <= 1.6 * budgets.limitBytes('producers'), 'I4: the state stays bounded');
     for (const partition of PARTITIONS) {

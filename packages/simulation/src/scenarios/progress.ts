@@ -4,16 +4,20 @@
  * Two workers must never run one key at once (`../checkers/key-exclusion-checker.ts`).
  */
 import { defined } from '@relevo/base/assert';
-import { KeyExclusionChecker } from '../checkers/key-exclusion-checker.ts';
-import { ProgressChecker, RECOVERY_MS } from '../checkers/progress-checker.ts';
+import { KeyMutualExclusionChecker } from '../checkers/key-exclusion-checker.ts';
+import { ClientProgressChecker, PROGRESS_RECOVERY_MS } from '../checkers/progress-checker.ts';
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
-import { Applications, PARTITIONS, READERS } from '../workloads/progress/applications.ts';
+import {
+  ProgressTestApps,
+  PROGRESS_TOPIC_PARTITIONS,
+  PROGRESS_READER_NAMES,
+} from '../workloads/progress/applications.ts';
 import type { ReaderName } from '../workloads/progress/applications.ts';
 import * as clients from '../workloads/progress/client-episodes.ts';
 import * as brokers from '../workloads/progress/cluster-episodes.ts';
-import type { FaultEpisode, BrokerRoles } from '../workloads/progress/episode.ts';
+import type { FaultEpisode, FaultEpisodeBrokers } from '../workloads/progress/episode.ts';
 import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
 import type { Prng } from '../world/prng.ts';
@@ -24,18 +28,24 @@ interface Profile {
   readonly needs?: ReaderName;
 }
 
-export const PROGRESS_PROFILES: Readonly<Record<string, Profile>> = {
-  'stale-holder': { episode: brokers.staleWatches({ holdsJob: true }), needs: 'workers' },
-  'stale-watches': { episode: brokers.staleWatches({ holdsJob: false }), needs: 'mailer' },
-  'late-timers': { episode: clients.lateTimers, needs: 'workers' },
-  'full-buffer': { episode: brokers.fullBuffer },
-  'no-controller': { episode: brokers.noController },
-  'lost-brokers': { episode: brokers.lostBrokers },
-  'lost-clients': { episode: clients.lostClients },
-  'hanging-handlers': { episode: clients.hangingHandlers },
-  'failing-handlers': { episode: clients.failingHandlers },
-  'rolling-restart': { episode: brokers.rollingRestart },
-  'no-fault': { episode: clients.noFault, needs: 'reader' },
+export const PROGRESS_SCENARIO_PROFILES: Readonly<Record<string, Profile>> = {
+  'stale-holder': {
+    episode: brokers.staleMetadataWatchEpisode({ holdsJob: true }),
+    needs: 'workers',
+  },
+  'stale-watches': {
+    episode: brokers.staleMetadataWatchEpisode({ holdsJob: false }),
+    needs: 'mailer',
+  },
+  'late-timers': { episode: clients.blockedEventLoopEpisode, needs: 'workers' },
+  'full-buffer': { episode: brokers.fullProducerBufferEpisode },
+  'no-controller': { episode: brokers.lostControllerEpisode },
+  'lost-brokers': { episode: brokers.lostBrokersEpisode },
+  'lost-clients': { episode: clients.lostClientsEpisode },
+  'hanging-handlers': { episode: clients.hangingHandlersEpisode },
+  'failing-handlers': { episode: clients.failingHandlersEpisode },
+  'rolling-restart': { episode: brokers.rollingRestartEpisode },
+  'no-fault': { episode: clients.noFaultEpisode, needs: 'reader' },
 };
 
 const BROKERS = [0, 1, 2];
@@ -50,11 +60,11 @@ const DEFAULT_BUFFER_BYTES = 32 * 1024 * 1024;
 const SMALL_BUFFER_BYTES = 256 * 1024;
 const LOOK_MS = 250;
 
-export const progressRun: Scenario = (seed, options = {}) =>
+export const clientProgressScenario: Scenario = (seed, options = {}) =>
   scriptedScenario('progress', async ({ world, prng, start }) => {
-    const drawn = prng.pick(Object.keys(PROGRESS_PROFILES));
+    const drawn = prng.pick(Object.keys(PROGRESS_SCENARIO_PROFILES));
     const name = options.profile ?? drawn;
-    const { episode, needs } = defined(PROGRESS_PROFILES[name], `the profile ${name}`);
+    const { episode, needs } = defined(PROGRESS_SCENARIO_PROFILES[name], `the profile ${name}`);
     world.note('phase', 'scenario', name);
     world.count(`progress: ${name}`);
     const hasOwnController = name === 'no-controller';
@@ -67,15 +77,15 @@ export const progressRun: Scenario = (seed, options = {}) =>
     const roles = await createTopics(rig, prng);
 
     const nowMs = (): number => world.nowMs;
-    const progress = new ProgressChecker(nowMs, (what) => world.count(what));
-    const keys = new KeyExclusionChecker(nowMs);
+    const progress = new ClientProgressChecker(nowMs, (what) => world.count(what));
+    const keys = new KeyMutualExclusionChecker(nowMs);
     // It takes a second of real time to fill the default producers' buffer, so most seeds use a small one.
     const isSmall = name === 'full-buffer' && prng.chance(0.8);
-    const sure = needs ?? prng.pick(READERS);
-    const applications = new Applications(
+    const sure = needs ?? prng.pick(PROGRESS_READER_NAMES);
+    const applications = new ProgressTestApps(
       { world, prng: prng.split('work'), brokers: BROKERS.map(addressOf), progress, keys },
       {
-        readers: READERS.filter((reader) => reader === sure || prng.chance(0.5)),
+        readers: PROGRESS_READER_NAMES.filter((reader) => reader === sure || prng.chance(0.5)),
         output: prng.pick(['copies', 'copies', 'audit'] as const),
         bufferBytes: isSmall ? SMALL_BUFFER_BYTES : undefined,
       },
@@ -83,7 +93,10 @@ export const progressRun: Scenario = (seed, options = {}) =>
     const untilWell = async (): Promise<void> => {
       const sinceMs = world.nowMs + 1_000;
       const isWell = (): boolean => world.nowMs > sinceMs && progress.isHealthySince(sinceMs);
-      await rig.cluster.until(() => (isWell() ? [] : ['C4: not all is well']), 2 * RECOVERY_MS);
+      await rig.cluster.until(
+        () => (isWell() ? [] : ['C4: not all is well']),
+        2 * PROGRESS_RECOVERY_MS,
+      );
     };
     await applications.start(rig.client);
     await untilWell();
@@ -104,11 +117,11 @@ export const progressRun: Scenario = (seed, options = {}) =>
   })(seed, options);
 
 /** Creates the topics, all with the same leader. */
-async function createTopics({ client }: ClusterFixture, prng: Prng): Promise<BrokerRoles> {
+async function createTopics({ client }: ClusterFixture, prng: Prng): Promise<FaultEpisodeBrokers> {
   const leader = prng.pick(BROKERS);
   const successor = prng.pick(BROKERS.filter((id) => id !== leader));
   const third = prng.pick(BROKERS.filter((id) => id !== leader && id !== successor));
-  for (const [topic, length] of Object.entries(PARTITIONS)) {
+  for (const [topic, length] of Object.entries(PROGRESS_TOPIC_PARTITIONS)) {
     const assignment = Array.from({ length }, () => [leader, successor, third]);
     const config = { 'min.insync.replicas': topic === 'audit' ? '3' : '2' };
     await client.admin.createTopic({ topic, assignment, config });

@@ -5,7 +5,7 @@
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
 import type { BatchTriggers } from '../faults/aimed-faults.ts';
-import { proxySettings } from '../workloads/kafka/kafka-clients.ts';
+import { kafkaProxySettings } from '../workloads/kafka/kafka-clients.ts';
 import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { bootCluster, scenarioInWorld } from './staged.ts';
@@ -16,12 +16,12 @@ const TRIGGERS: BatchTriggers = {
   'a dead letter is written': ({ partition }) => partition.startsWith(DEAD_LETTER_TOPIC),
 };
 
-export const queuesRun: Scenario = scenarioInWorld(async (world) => {
+export const jobQueuesScenario: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('queues');
   const [hasProxies, hasRetention] = [prng.chance(0.2), prng.chance(0.3)];
   const cluster = bootCluster(world, (id) => ({
     ...QUEUE_SETTINGS,
-    ...(hasProxies && proxySettings(id)),
+    ...(hasProxies && kafkaProxySettings(id)),
   }));
   const workload = new QueueWorkload(world, cluster, {
     prng,

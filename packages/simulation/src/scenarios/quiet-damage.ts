@@ -10,13 +10,13 @@ import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { formatPartitionState } from '../checkers/metadata-watcher.ts';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { flipBitInBatch } from '../faults/replica-damage.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 const REPLICAS: readonly number[] = [0, 1, 2];
 /** A replica that is damaged repeatedly is copied again after delays that double, starting at 10 s. */
@@ -26,7 +26,7 @@ const STAYS_IN_USE = 'a damaged replica stays in use: no other replica can repla
 const NO_COPY = 'no intact copy of damaged records was found';
 const REPAIRED = 'repaired a damaged segment';
 
-export const quietDamageRun: Scenario = scriptedScenario(
+export const idleReplicaDamageScenario: Scenario = scriptedScenario(
   'quiet-damage',
   async ({ world, prng, start }) => {
     const repairs = world.prng.split('repairs');
@@ -49,8 +49,13 @@ export const quietDamageRun: Scenario = scriptedScenario(
       'index.interval.bytes': 256,
       'min.insync.replicas': minIsr,
     };
-    const topic = await WrittenTopic.create(rig, { topic: TOPIC, assignment: [REPLICAS], config });
-    const state = (): PartitionImage => defined(cluster.partitions(TOPIC)[0], 'the partition');
+    const topic = await TopicUnderWriteLoad.create(rig, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      assignment: [REPLICAS],
+      config,
+    });
+    const state = (): PartitionImage =>
+      defined(cluster.partitions(DEFAULT_WORKLOAD_TOPIC)[0], 'the partition');
     const isInSync = (id: number): boolean => state().isr.some((each) => each === id);
     const why = (): string => formatPartitionState(state());
 
@@ -60,10 +65,10 @@ export const quietDamageRun: Scenario = scriptedScenario(
     }
 
     async function untilLogged(id: number, event: string): Promise<void> {
-      const wanted = `${hostOf(id)}: ${event}`;
+      const wanted = `${simulatedBrokerHost(id)}: ${event}`;
       await world.until(`"${wanted}" is logged`, () => fresh.length > 0, LIVENESS_TIMEOUT_MS, why);
       const logged = fresh.shift();
-      assertInRun(
+      assertInSimulation(
         logged === wanted,
         `the error lines were [${logged}], expected [${wanted}]: ${why()}`,
       );
@@ -73,9 +78,9 @@ export const quietDamageRun: Scenario = scriptedScenario(
     async function checkKeepsServing(victim: number, mayWrite: boolean): Promise<void> {
       const { leader } = state();
       await world.sleep(prng.integer(0, 10_000));
-      assertInRun(
+      assertInSimulation(
         isInSync(victim) && state().leader === leader,
-        `${hostOf(victim)} has damage, but should have kept its role: ${why()}`,
+        `${simulatedBrokerHost(victim)} has damage, but should have kept its role: ${why()}`,
       );
       const from = topic.end(0);
       if (mayWrite) await write(1, 5);
@@ -99,7 +104,7 @@ export const quietDamageRun: Scenario = scriptedScenario(
       const leads = state().leader === victim;
       const isRepaired = repairs.chance(0.5);
       if (!isRepaired) cluster.process(victim).disk.fail({ operation: 'open', path: /\.repaired/ });
-      flipBitInBatch(cluster, victim, partitionName(TOPIC, 0), prng);
+      flipBitInBatch(cluster, victim, partitionName(DEFAULT_WORKLOAD_TOPIC, 0), prng);
       // Write only after flipping the bit, so that it hits a record of which the stopped replicas
       // have a copy.
       if (mayWrite) await write(0, 10);
@@ -113,7 +118,7 @@ export const quietDamageRun: Scenario = scriptedScenario(
       }
       if (staysInUse) await untilLogged(victim, ends);
       await cluster.untilFullyHealthy(WHOLE_WITHIN_MS);
-      assertInRun(
+      assertInSimulation(
         fresh.length === 0,
         `the error lines were [${fresh.join('; ')}], expected none: ${why()}`,
       );

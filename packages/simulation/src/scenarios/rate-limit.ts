@@ -5,24 +5,24 @@
  */
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { PermitsService, takePermitsRequest } from '@relevo/rpc/gen/cluster/permits';
-import type { CheckedCluster } from '../cluster/checked-cluster.ts';
+import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { TargetedFaults } from '../faults/aimed-faults.ts';
-import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
-import { recordLeader } from '../workloads/queues/leader-recorder.ts';
+import { runKafkaQueueWorker } from '../workloads/queues/kafka-worker.ts';
+import { recordQueueLeaderEvents } from '../workloads/queues/leader-recorder.ts';
 import type { LeaderEvent } from '../workloads/queues/queue-history.ts';
 import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-context.ts';
 import type { QueueActor, QueueContext } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
-import { workOnRelay } from '../workloads/queues/relay-worker.ts';
+import { runRelayQueueWorker } from '../workloads/queues/relay-worker.ts';
 import {
   bootActor,
   connectSdk,
-  pause,
+  sleepAsActor,
   createWorkloadContext,
-  untilDone,
+  pollUntilNothingMissing,
 } from '../workloads/workload-context.ts';
 import { connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
@@ -32,7 +32,7 @@ import { bootCluster, scenarioInWorld } from './staged.ts';
 const [SENT_BURST_MS, STARTED_BURST_MS] = [800, 1_000];
 const HOUR_MS = 3_600_000;
 
-export const rateLimitRun: Scenario = scenarioInWorld(async (world) => {
+export const rateLimitScenario: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('rate limit');
   const gapMs = prng.pick([50, 250, 1_000, 3_000]);
   const cluster = bootCluster(world, () => ({
@@ -53,7 +53,7 @@ export const rateLimitRun: Scenario = scenarioInWorld(async (world) => {
       results: new Map(),
     },
   };
-  cluster.watchBrokers((parts) => recordLeader(stage, parts));
+  cluster.watchBrokers((parts) => recordQueueLeaderEvents(stage, parts));
   const startedMs: number[] = [];
   // A frozen or cut link holds jobs up on their way to the handlers, which the burst does not cover.
   const hasOnlyKills = prng.chance(0.4);
@@ -62,7 +62,7 @@ export const rateLimitRun: Scenario = scenarioInWorld(async (world) => {
     ...(hasOnlyKills ? excess('started', startedMs, gapMs, STARTED_BURST_MS) : []),
   ];
   const untilHealthy = (): Promise<void> =>
-    untilDone(stage, 200, () => cluster.healthProblems(), check);
+    pollUntilNothingMissing(stage, 200, () => cluster.healthProblems(), check);
   await untilHealthy();
   await createBacklog(stage, gapMs);
   for (const id of cluster.ids)
@@ -71,7 +71,11 @@ export const rateLimitRun: Scenario = scenarioInWorld(async (world) => {
     bootActor({ stage, name, prng }, (actor) => work(actor, startedMs));
   bootSdk('sdk');
   if (prng.chance(0.3)) bootSdk('other');
-  else bootActor({ stage, name: 'other', prng }, prng.pick([workWithKafka, workOnRelay]));
+  else
+    bootActor(
+      { stage, name: 'other', prng },
+      prng.pick([runKafkaQueueWorker, runRelayQueueWorker]),
+    );
 
   const faults = new TargetedFaults(cluster);
   for (let round = prng.integer(1, 2); round > 0; round--) {
@@ -107,7 +111,12 @@ export const rateLimitRun: Scenario = scenarioInWorld(async (world) => {
       (atMs, index) => (times[index + gaps] ?? Infinity) - atMs <= 1.05 * gaps * gapMs,
     );
   };
-  await untilDone(stage, 200, () => (isAtRate() ? [] : ['the queue stays below its rate']), check);
+  await pollUntilNothingMissing(
+    stage,
+    200,
+    () => (isAtRate() ? [] : ['the queue stays below its rate']),
+    check,
+  );
   failOnAnomalies(check());
   world.tally.acknowledged += sentMs(stage).length;
 });
@@ -142,12 +151,12 @@ async function work(actor: QueueActor, startedMs: number[]): Promise<void> {
       concurrency: prng.pick([1, 4, 50]),
       handler: async () => {
         startedMs.push(stage.world.nowMs);
-        if (stage.phase !== 'ending') await pause(actor, prng.pick([0, 0, 0, 10, 400]));
+        if (stage.phase !== 'ending') await sleepAsActor(actor, prng.pick([0, 0, 0, 10, 400]));
       },
     });
 }
 
-async function kill(cluster: CheckedCluster, id: number, prng: Prng): Promise<void> {
+async function kill(cluster: InvariantCheckedCluster, id: number, prng: Prng): Promise<void> {
   cluster.world.count('fault of a broker: kill');
   await cluster.process(id).kill({ unsynced: 'keep' });
   await cluster.world.sleep(prng.between(50, 1_500));
@@ -155,13 +164,13 @@ async function kill(cluster: CheckedCluster, id: number, prng: Prng): Promise<vo
 }
 
 /** Cuts the share coordinator off from the other brokers until it is replaced. It must then refuse a poll for permits. */
-async function depose(cluster: CheckedCluster, prober: string): Promise<void> {
+async function depose(cluster: InvariantCheckedCluster, prober: string): Promise<void> {
   const { world } = cluster;
   const coordinator = (): number => cluster.partitions(SHARE_STATE_TOPIC)[0]?.leader ?? -1;
   await world.until('the queue has a coordinator', () => coordinator() >= 0, LIVENESS_TIMEOUT_MS);
   const old = coordinator();
   world.count('fault of a broker: deposed coordinator');
-  const undo = world.cut(hostOf(old), cluster.hosts);
+  const undo = world.cut(simulatedBrokerHost(old), cluster.hosts);
   await world.until(
     'the coordinator is replaced',
     () => coordinator() !== old,
@@ -180,13 +189,13 @@ async function depose(cluster: CheckedCluster, prober: string): Promise<void> {
 }
 
 /** Cuts the share coordinator off from a follower. It still issues permits, but commits nothing for a while. */
-async function stallWrites(cluster: CheckedCluster): Promise<void> {
+async function stallWrites(cluster: InvariantCheckedCluster): Promise<void> {
   const { world, ids } = cluster;
   await world.sleep(1_500);
   const coordinator = cluster.leaderOf(`${SHARE_STATE_TOPIC}-0`)?.broker ?? 0;
   const controller = cluster.node(coordinator)?.quorum()?.controllerId;
   const follower = ids.find((id) => id !== coordinator && id !== controller) ?? 0;
-  const undo = world.cut(hostOf(coordinator), [hostOf(follower)]);
+  const undo = world.cut(simulatedBrokerHost(coordinator), [simulatedBrokerHost(follower)]);
   await world.sleep(2_500);
   undo();
 }

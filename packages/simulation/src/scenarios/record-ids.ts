@@ -16,7 +16,7 @@ import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runOutage } from '../faults/outages.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC, connectClient } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 
 const ROUNDS = 2;
@@ -38,16 +38,16 @@ interface Sent {
   readonly receipt: Receipt;
 }
 
-export const recordIdsRun: Scenario = scriptedScenario(
+export const recordIdsScenario: Scenario = scriptedScenario(
   'record-ids',
   async ({ world, prng, start }) => {
     const rig = await start();
     const { cluster, client } = rig;
     // With a minimum of 3, an outage holds up the records while their ids can still be claimed.
     const config = { 'min.insync.replicas': prng.pick([2, 3, 3]) };
-    await client.admin.createTopic({ topic: TOPIC, partitions: 2, config });
+    await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, partitions: 2, config });
     // The first id creates the coordinators' topic, which needs all brokers.
-    await client.producer().send({ topic: TOPIC, id: 'first', value: 'first' });
+    await client.producer().send({ topic: DEFAULT_WORKLOAD_TOPIC, id: 'first', value: 'first' });
     // Each round releases more ids just before its outage, which then hits sends in flight, or during it.
     const releases: (() => void)[] = [];
     const rounds = Array.from(
@@ -87,7 +87,7 @@ export const recordIdsRun: Scenario = scriptedScenario(
       2 * LIVENESS_TIMEOUT_MS,
       Promise.all(running.values()),
     );
-    const other = { topic: TOPIC, id: 'first', value: 'other' };
+    const other = { topic: DEFAULT_WORKLOAD_TOPIC, id: 'first', value: 'other' };
     const refusal = await client
       .producer()
       .send(other)
@@ -130,9 +130,13 @@ async function sendAll(
     const end = Math.min((round + 1) * idsPerRound, next + prng.integer(1, lengthMax));
     for (; next < end; next++) {
       const [id, key] = [`id-${next}`, keys[next % keys.length] ?? null];
-      records.push({ topic: TOPIC, key, value: id, id, deliverAt: world.nowMs });
+      records.push({ topic: DEFAULT_WORKLOAD_TOPIC, key, value: id, id, deliverAt: world.nowMs });
       if (prng.chance(0.2))
-        records.push({ topic: TOPIC, key, value: `${name}/${incarnation}/${next}` });
+        records.push({
+          topic: DEFAULT_WORKLOAD_TOPIC,
+          key,
+          value: `${name}/${incarnation}/${next}`,
+        });
     }
     const receipts = await (prng.chance(0.5)
       ? producer.send(records)
@@ -149,9 +153,9 @@ const placeOf = (at: Pick<Receipt, 'partition' | 'offset' | 'timestamp'>): strin
 
 /** Returns where the topic has each value. */
 async function readPlaces({ client }: ClusterFixture): Promise<Map<string, string>> {
-  const ends = await client.admin.listOffsets({ topic: TOPIC });
+  const ends = await client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC });
   const partitions = ends.map(({ partition, offset }) => ({
-    topic: TOPIC,
+    topic: DEFAULT_WORKLOAD_TOPIC,
     partition,
     until: offset,
   }));

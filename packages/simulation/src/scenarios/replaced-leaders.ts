@@ -6,17 +6,21 @@
 import { defined } from '@relevo/base/assert';
 import { HeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
 import { heartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import {
+  LIVENESS_TIMEOUT_MS,
+  addressOf,
+  simulatedBrokerHost,
+} from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
-import { probeLeases } from '../workloads/lease-probes.ts';
+import { probeReplacedLeaderReads } from '../workloads/lease-probes.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC, connectClient } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC, connectClient } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 const [LEADER, FOLLOWER, SUCCESSOR, CONTROLLER] = [0, 1, 2, 3];
 /** Long enough for a leader's lease to expire, even if it was extended. */
@@ -24,7 +28,9 @@ const WAIT_MS = 3_500;
 const OFFSETS = '__consumer_offsets';
 const UNCLEAN = { 'unclean.leader.election.enable': true };
 
-export const REPLACEMENTS: Readonly<Record<string, (rig: ClusterFixture) => Promise<void>>> = {
+export const LEADER_REPLACEMENT_SCRIPTS: Readonly<
+  Record<string, (rig: ClusterFixture) => Promise<void>>
+> = {
   'followers-move-on': (rig) => replaceAfterOutage(rig, [CONTROLLER]),
   'followers-fall-silent': (rig) => replaceAfterOutage(rig, rig.cluster.ids),
   'one-follower-stays': async (rig) => {
@@ -68,9 +74,9 @@ export const REPLACEMENTS: Readonly<Record<string, (rig: ClusterFixture) => Prom
   'replaced-coordinator': replaceCoordinator,
 };
 
-export const replacedLeadersRun: Scenario = (seed, options) =>
+export const replacedLeadersScenario: Scenario = (seed, options) =>
   scriptedScenario('replaced-leaders', async ({ world, prng, start }) => {
-    const name = options?.profile ?? prng.pick(Object.keys(REPLACEMENTS));
+    const name = options?.profile ?? prng.pick(Object.keys(LEADER_REPLACEMENT_SCRIPTS));
     const rig = await start({
       brokers: 4,
       voters: [CONTROLLER],
@@ -81,8 +87,8 @@ export const replacedLeadersRun: Scenario = (seed, options) =>
         'group.initial.rebalance.delay.ms': '0',
       }),
     });
-    const stop = probeLeases(rig.cluster);
-    await defined(REPLACEMENTS[name], `the profile ${name}`)(rig);
+    const stop = probeReplacedLeaderReads(rig.cluster);
+    await defined(LEADER_REPLACEMENT_SCRIPTS[name], `the profile ${name}`)(rig);
     const isProbed = (): boolean => 'checked: replaced leaders' in world.coverage;
     await world.until('a leader is replaced', isProbed, LIVENESS_TIMEOUT_MS);
     await world.sleep(WAIT_MS);
@@ -95,21 +101,28 @@ async function createTopic(
   rig: ClusterFixture,
   config: Readonly<Record<string, number | boolean>> = {},
   replicas: readonly number[] = [LEADER, FOLLOWER, SUCCESSOR],
-): Promise<WrittenTopic> {
-  const topic = await WrittenTopic.create(rig, { topic: TOPIC, assignment: [replicas], config });
+): Promise<TopicUnderWriteLoad> {
+  const topic = await TopicUnderWriteLoad.create(rig, {
+    topic: DEFAULT_WORKLOAD_TOPIC,
+    assignment: [replicas],
+    config,
+  });
   await topic.write(0);
   return topic;
 }
 
 const isInSync = ({ cluster }: ClusterFixture, id: number): boolean =>
-  cluster.partitions(TOPIC)[0]?.isr.some((member) => member === id) === true;
+  cluster.partitions(DEFAULT_WORKLOAD_TOPIC)[0]?.isr.some((member) => member === id) === true;
 
 /** Cuts the leader and its follower off from `others`. */
 function split(
   { world }: ClusterFixture,
   others: readonly number[] = [SUCCESSOR, CONTROLLER],
 ): void {
-  world.network.partition([LEADER, FOLLOWER].map(hostOf), others.map(hostOf));
+  world.network.partition(
+    [LEADER, FOLLOWER].map(simulatedBrokerHost),
+    others.map(simulatedBrokerHost),
+  );
 }
 
 /** Isolates the future leader until it has left the ISR, and the current leader knows that. */
@@ -125,7 +138,7 @@ async function dropSuccessor(rig: ClusterFixture): Promise<void> {
 async function forceElection({ world }: ClusterFixture): Promise<void> {
   await world.sleep(WAIT_MS);
   const { admin } = await connectClient(world, 'operator', [addressOf(SUCCESSOR)]);
-  await admin.alterTopicConfig({ topic: TOPIC, set: UNCLEAN });
+  await admin.alterTopicConfig({ topic: DEFAULT_WORKLOAD_TOPIC, set: UNCLEAN });
 }
 
 /**
@@ -140,12 +153,14 @@ async function replaceAfterOutage(rig: ClusterFixture, others: readonly number[]
   await topic.write(0);
   await topic.read(0);
   const hasty = client.producer({ acks: 'leader', idempotent: false, deliveryTimeoutMs: 1_000 });
-  const [{ status }] = await Promise.allSettled([hasty.send({ topic: TOPIC, value: 'hasty' })]);
-  assertInRun(
+  const [{ status }] = await Promise.allSettled([
+    hasty.send({ topic: DEFAULT_WORKLOAD_TOPIC, value: 'hasty' }),
+  ]);
+  assertInSimulation(
     status === 'rejected',
     'P7: a write with acks=1 was acknowledged without a controller',
   );
-  world.cut(hostOf(LEADER), others.map(hostOf));
+  world.cut(simulatedBrokerHost(LEADER), others.map(simulatedBrokerHost));
   restart();
   await world.sleep(WAIT_MS);
   await topic.write(0);
@@ -157,7 +172,11 @@ async function replaceCoordinator(rig: ClusterFixture): Promise<void> {
   await createTopic(rig);
   const client = (await KafkaClients.start(world)).connect('member');
   const timeouts = { sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 30_000 };
-  const member = new KafkaGroup(client, { group: 'billing', topic: TOPIC, ...timeouts });
+  const member = new KafkaGroup(client, {
+    group: 'billing',
+    topic: DEFAULT_WORKLOAD_TOPIC,
+    ...timeouts,
+  });
   const join = async (): Promise<void> => {
     while ((await member.join()) === undefined) await world.sleep(10);
   };
@@ -168,19 +187,22 @@ async function replaceCoordinator(rig: ClusterFixture): Promise<void> {
     (await client.call(old, HeartbeatApi, heartbeatRequest(member.identity()))).errorCode === 0;
   const restart = await beginOutage(cluster, CONTROLLER, 'kill');
   await world.sleep(WAIT_MS);
-  assertInRun(await isRenewed(), 'liveness: a heartbeat is refused without a controller');
+  assertInSimulation(await isRenewed(), 'liveness: a heartbeat is refused without a controller');
   const committed = await member.commit(new Map([[0, 1]]));
-  assertInRun(committed.length === 1, 'liveness: a commit is refused without a controller');
-  assertInRun(
+  assertInSimulation(committed.length === 1, 'liveness: a commit is refused without a controller');
+  assertInSimulation(
     (await member.committed([0])) === undefined,
     'P7: offsets are read without a controller',
   );
-  world.cut(hostOf(old), [hostOf(CONTROLLER)]);
+  world.cut(simulatedBrokerHost(old), [simulatedBrokerHost(CONTROLLER)]);
   restart();
   await world.until(
     'another broker coordinates',
     () => (coordinator() ?? old) !== old,
     LIVENESS_TIMEOUT_MS,
   );
-  assertInRun(!(await isRenewed()), 'G4: a replaced coordinator has renewed the lease of a member');
+  assertInSimulation(
+    !(await isRenewed()),
+    'G4: a replaced coordinator has renewed the lease of a member',
+  );
 }

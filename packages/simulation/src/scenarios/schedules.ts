@@ -12,11 +12,11 @@ import type { LeaderPartitionState } from '@relevo/replicas/partition-io';
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
-import { beginOutage, killAll, runOutage } from '../faults/outages.ts';
+import { beginOutage, killNodesAtOnce, runOutage } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
 import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
 
@@ -50,7 +50,7 @@ const CHANGING = [{ everyMs: 2_000 }, { cron: '*/2 * * * * *', timeZone }].map(
   (timing): ScheduleOptions => ({ name: 'changing', catchUp: 'none', ...timing }),
 );
 
-export const schedulesRun: Scenario = scriptedScenario(
+export const schedulesScenario: Scenario = scriptedScenario(
   'schedules',
   async ({ world, prng, start }) => {
     // In some runs, logs forget producers during the long outage. Their other faults are only
@@ -63,22 +63,26 @@ export const schedulesRun: Scenario = scriptedScenario(
       settings: () => (forgets ? { 'producer.id.expiration.ms': `${FORGET_MS}` } : {}),
     });
     const { cluster, client } = rig;
-    await client.admin.createTopic({ topic: TOPIC, partitions: 1, config: { 'retention.ms': -1 } });
+    await client.admin.createTopic({
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      partitions: 1,
+      config: { 'retention.ms': -1 },
+    });
     const night = new ScheduleRun(rig, prng);
     night.setClocks(SPRING_MS - 5_000);
     const { nextMs: firstMs } = await night.declare(prng.pick(CHANGING));
     await Promise.all(CRONS.map(([options]) => night.declare(options)));
     // Change a schedule while all clocks are behind the tick that it has just written.
-    await night.untilWrite(TOPIC);
+    await night.untilWrite(DEFAULT_WORKLOAD_TOPIC);
     for (const id of cluster.ids) cluster.process(id).clock.wallOffsetMs -= 500;
     for (const options of CHANGING) await night.declare(options);
     if (!forgets && prng.chance(0.5)) await night.delayTick();
     const springEndMs = await night.injectFaults(SPRING_MS, outages);
 
     const coordinator = await night.untilWrite(SCHEDULES_TOPIC);
-    const survivor = prng.chance(0.85) ? await night.untilWrite(TOPIC) : undefined;
+    const survivor = prng.chance(0.85) ? await night.untilWrite(DEFAULT_WORKLOAD_TOPIC) : undefined;
     const down = cluster.ids.filter((id) => id === coordinator || id !== survivor);
-    await killAll(cluster, down, 'lose');
+    await killNodesAtOnce(cluster, down, 'lose');
     const downMs = night.nowMs + SKEW_MS;
     if (forgets) await world.sleep(FORGET_MS);
     night.setClocks(AUTUMN_MS - 5_000);
@@ -135,7 +139,9 @@ class ScheduleRun {
   }
 
   declare(options: ScheduleOptions): Promise<{ readonly nextMs: number }> {
-    return this.#rig.client.producer().schedule({ topic: TOPIC, value: options.name }, options);
+    return this.#rig.client
+      .producer()
+      .schedule({ topic: DEFAULT_WORKLOAD_TOPIC, value: options.name }, options);
   }
 
   /** Injects faults. Returns a time after `changeMs` up to which the cluster says that all ticks are written. */
@@ -146,7 +152,9 @@ class ScheduleRun {
       await Promise.allSettled([...both, world.sleep(prng.between(200, 1_500))]);
     });
     for (let round = prng.integer(1, 2); round > 0; round--) {
-      const leader = await this.untilWrite(prng.chance(0.3) ? TOPIC : SCHEDULES_TOPIC);
+      const leader = await this.untilWrite(
+        prng.chance(0.3) ? DEFAULT_WORKLOAD_TOPIC : SCHEDULES_TOPIC,
+      );
       const victim = prng.chance(0.7) ? leader : prng.pick(cluster.ids);
       const kind = prng.pick(outages);
       await runOutage(cluster, victim, kind, prng.between(500, 3_500));
@@ -177,10 +185,10 @@ class ScheduleRun {
       });
     });
     const heal = await world.within('a tick is sent', LIVENESS_TIMEOUT_MS, cutOff);
-    const before = this.#highWatermarkOf(TOPIC);
+    const before = this.#highWatermarkOf(DEFAULT_WORKLOAD_TOPIC);
     await world.until(
       'the next coordinator has written',
-      () => this.#highWatermarkOf(TOPIC) > before,
+      () => this.#highWatermarkOf(DEFAULT_WORKLOAD_TOPIC) > before,
       LIVENESS_TIMEOUT_MS,
     );
     heal();
@@ -217,9 +225,9 @@ class ScheduleRun {
 
 /** Returns the planned times of each schedule's records, in the order of the log. */
 async function readTicks(rig: ClusterFixture): Promise<Map<string, number[]>> {
-  const [end] = await rig.client.admin.listOffsets({ topic: TOPIC });
+  const [end] = await rig.client.admin.listOffsets({ topic: DEFAULT_WORKLOAD_TOPIC });
   const found = new Map<string, number[]>();
-  await readUntil(rig, { topics: [TOPIC], from: 'earliest' }, (record) => {
+  await readUntil(rig, { topics: [DEFAULT_WORKLOAD_TOPIC], from: 'earliest' }, (record) => {
     const { schedule, plannedMs } = defined(tickOf(record), 'the headers of a tick');
     found.set(schedule, [...(found.get(schedule) ?? []), plannedMs]);
     return record.offset + 1 === end?.offset;

@@ -7,21 +7,21 @@ import { messageOf } from '@relevo/base/errors';
 import type { Channel, Ports, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { RelevoError } from '@relevo/client';
-import { REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
+import { MIN_OFFSET_REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
 import {
   GroupsService,
   commitOffsetsRequest,
   committedOffset,
   fetchOffsetsRequest,
 } from '@relevo/rpc/gen/client/groups';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { runRandomOutage } from '../faults/outages.ts';
 import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 const PARTITIONS = 2;
 const GROUPS = ['billing', 'shipping'];
@@ -34,7 +34,7 @@ const CONFIG = {
 };
 const CALL_MS = 2_000;
 
-export const slowGroupsRun: Scenario = scriptedScenario(
+export const slowGroupsScenario: Scenario = scriptedScenario(
   'slow groups',
   async ({ world, prng, start }) => {
     const settings = {
@@ -43,8 +43,8 @@ export const slowGroupsRun: Scenario = scriptedScenario(
     };
     const rig = await start({ settings: () => settings });
     const { cluster, client } = rig;
-    const topic = await WrittenTopic.create(rig, {
-      topic: TOPIC,
+    const topic = await TopicUnderWriteLoad.create(rig, {
+      topic: DEFAULT_WORKLOAD_TOPIC,
       partitions: PARTITIONS,
       config: CONFIG,
     });
@@ -60,14 +60,14 @@ export const slowGroupsRun: Scenario = scriptedScenario(
     /** Reads one partition for a group, a few records at a time, each time from the committed offset. */
     async function readSlowly({ commits, partition }: (typeof readers)[number]): Promise<void> {
       const own = world.prng.split(`${commits.group}-${partition}`);
-      const name = `group ${commits.group} in ${TOPIC}-${partition}`;
+      const name = `group ${commits.group} in ${DEFAULT_WORKLOAD_TOPIC}-${partition}`;
       for (let next = 0; !isWritten || next < topic.end(partition);) {
         await world.sleep(own.integer(0, isWritten ? 100 : 4000));
         const from = await commits.committed(partition);
-        assertInRun(from === next, `${name}: committed ${next}, found ${from} (G2)`);
+        assertInSimulation(from === next, `${name}: committed ${next}, found ${from} (G2)`);
         const end = Math.min(from + own.integer(1, isWritten ? 50 : 5), topic.end(partition));
         if (end === from) continue;
-        await readOffsetRange(rig, name, { topic: TOPIC, partition, from, end });
+        await readOffsetRange(rig, name, { topic: DEFAULT_WORKLOAD_TOPIC, partition, from, end });
         next = end;
         await commits.commit(partition, next);
       }
@@ -75,7 +75,7 @@ export const slowGroupsRun: Scenario = scriptedScenario(
 
     await Promise.all(readers.map(({ commits, partition }) => commits.commit(partition, 0)));
     // Wait until the leaders know the groups' offsets. Only then does retention spare unread records.
-    await world.sleep(2 * REPORT_INTERVAL_MS);
+    await world.sleep(2 * MIN_OFFSET_REPORT_INTERVAL_MS);
     const reading = readers.map(readSlowly);
     const writers = topic.partitions.map((partition) =>
       repeatUntilStopped(() =>
@@ -92,14 +92,14 @@ export const slowGroupsRun: Scenario = scriptedScenario(
     // Everything is consumed, so wait until retention has deleted all but each replica's last
     // segment.
     for (const endMs = world.nowMs + 2 * LIVENESS_TIMEOUT_MS; ; await world.sleep(1000)) {
-      const logs = (await client.admin.describeLogDirs({ topics: [TOPIC] })).flatMap(
-        (dir) => dir.logs,
-      );
+      const logs = (
+        await client.admin.describeLogDirs({ topics: [DEFAULT_WORKLOAD_TOPIC] })
+      ).flatMap((dir) => dir.logs);
       const clean = logs.filter(
         ({ partition, logStartOffset }) => logStartOffset >= topic.end(partition) - 2,
       );
       if (clean.length === PARTITIONS * cluster.ids.length) return;
-      assertInRun(
+      assertInSimulation(
         world.nowMs < endMs,
         `records that all groups have read are still there: ${JSON.stringify(logs)}`,
       );
@@ -120,7 +120,7 @@ class GroupCommitter {
   }
 
   async commit(partition: number, offset: number): Promise<void> {
-    const offsets = [committedOffset({ topic: TOPIC, partition, offset })];
+    const offsets = [committedOffset({ topic: DEFAULT_WORKLOAD_TOPIC, partition, offset })];
     const request = commitOffsetsRequest({ group: this.group, memberEpoch: -1, offsets });
     await this.#ask((channel) =>
       channel.call(GroupsService.commitOffsets, request, { deadlineMs: CALL_MS }).then((answer) => {
@@ -167,7 +167,7 @@ export async function readOffsetRange(
   let next = from;
   const partitions = [{ ...at, from: { offset: from } }];
   await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset }) => {
-    assertInRun(offset === next, `${name}: ${offset} follows ${next - 1} (G3)`);
+    assertInSimulation(offset === next, `${name}: ${offset} follows ${next - 1} (G3)`);
     return ++next >= end;
   }).catch((error: unknown) => {
     if (!(error instanceof RelevoError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;

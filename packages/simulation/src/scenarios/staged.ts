@@ -1,12 +1,12 @@
 /** Sets up the simulated network and the cluster for the scenarios `transactions` and `queues`. */
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
-import { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import type { ClusterOptions } from '../cluster/simulated-cluster.ts';
-import { drawShortSettings } from '../workloads/workload-context.ts';
+import type { SimulatedClusterOptions } from '../cluster/simulated-cluster.ts';
+import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import { Prng } from '../world/prng.ts';
-import { printFields } from '../world/world.ts';
+import { formatTranscriptFields } from '../world/world.ts';
 import type { World } from '../world/world.ts';
 
 export const scenarioInWorld =
@@ -33,15 +33,20 @@ export const scenarioInWorld =
   };
 
 /** Boots a cluster with short timeouts. The run fails if a broker with an intact disk logs an error. */
-export function bootCluster(world: World, settingsOf?: ClusterOptions['settings']): CheckedCluster {
-  const short = drawShortSettings(world);
-  const cluster = new CheckedCluster(world, {
+export function bootCluster(
+  world: World,
+  settingsOf?: SimulatedClusterOptions['settings'],
+): InvariantCheckedCluster {
+  const short = drawFastBrokerSettings(world);
+  const cluster = new InvariantCheckedCluster(world, {
     settings: (id) => ({ ...short, ...settingsOf?.(id) }),
     isRecorded: () => true,
   });
   world.logListeners.add(({ level, process, event, fields }) => {
     if (level === 'error' && !cluster.damage.has(cluster.hosts.indexOf(process)))
-      world.fail(new Error(`${process} logged an error: ${event} ${printFields(fields)}`));
+      world.fail(
+        new Error(`${process} logged an error: ${event} ${formatTranscriptFields(fields)}`),
+      );
   });
   cluster.bootAll();
   return cluster;

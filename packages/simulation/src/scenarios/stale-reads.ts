@@ -12,14 +12,14 @@ import {
   listOffsetsPartition,
 } from '@relevo/rpc/gen/client/fetch';
 import type { FetchResponse } from '@relevo/rpc/gen/client/fetch';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { runOutage } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
-import { consumePlainly } from '../workloads/plain-reader.ts';
+import { callConsumeRpc } from '../workloads/plain-reader.ts';
 import { callAtRandomIntervals, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
 
 /** The deadline of a query is long enough to outlast a freeze of the broker that was asked. */
 const ASK_WITHIN_MS = 20_000;
@@ -49,7 +49,7 @@ interface Question {
   readonly acknowledgedEnd: number;
 }
 
-export const staleReadsRun: Scenario = scriptedScenario(
+export const staleReadsScenario: Scenario = scriptedScenario(
   'stale-reads',
   async ({ world, prng, start }) => {
     const settings = prng.chance(0.75) ? SHORT_SESSIONS : {};
@@ -57,8 +57,11 @@ export const staleReadsRun: Scenario = scriptedScenario(
     const { cluster } = rig;
     // Give each broker one partition to lead, including the broker that is the active controller.
     const assignment = cluster.ids.map((first) => [first, (first + 1) % 3, (first + 2) % 3]);
-    const { topicId } = await rig.client.admin.createTopic({ topic: TOPIC, assignment });
-    const topic = new WrittenTopic(rig, TOPIC);
+    const { topicId } = await rig.client.admin.createTopic({
+      topic: DEFAULT_WORKLOAD_TOPIC,
+      assignment,
+    });
+    const topic = new TopicUnderWriteLoad(rig, DEFAULT_WORKLOAD_TOPIC);
     /** The partition that the next fault hits. Most queries go to it. */
     let asked = 0;
     await Promise.all(topic.partitions.map((partition) => topic.write(partition)));
@@ -78,7 +81,7 @@ export const staleReadsRun: Scenario = scriptedScenario(
         const ask = prng.pick([latest, latest, fetchAt, consumeLast]);
         const problem = await ask({ channel, topicId, partition, acknowledgedEnd });
         world.count('checked: answers');
-        assertInRun(
+        assertInSimulation(
           problem === undefined,
           `P7: ${address} ${problem}, although ${acknowledgedEnd} records were acknowledged when it was asked at ${askedMs} ms`,
         );
@@ -90,7 +93,7 @@ export const staleReadsRun: Scenario = scriptedScenario(
       const victim = isController ? cluster.controller : prng.pick(cluster.ids);
       asked = Math.max(
         0,
-        cluster.partitions(TOPIC).findIndex(({ leader }) => leader === victim),
+        cluster.partitions(DEFAULT_WORKLOAD_TOPIC).findIndex(({ leader }) => leader === victim),
       );
       if (isController)
         await runOutage(cluster, victim, prng.pick(CONTROLLER_FAULTS), prng.between(1_500, 4_000));
@@ -164,11 +167,11 @@ async function consumeLast({
   const from = Math.max(0, acknowledgedEnd - LAST_RECORDS);
   let next = from;
   const request = {
-    topic: TOPIC,
+    topic: DEFAULT_WORKLOAD_TOPIC,
     partitions: [partition],
     from: { case: 'offset', value: from } as const,
   };
-  const ended = await consumePlainly(channel, { ...request, stopAtEnd: true }, ({ offset }) => {
+  const ended = await callConsumeRpc(channel, { ...request, stopAtEnd: true }, ({ offset }) => {
     next = Math.max(next, offset + 1);
   });
   if (ended === undefined) {

@@ -19,7 +19,7 @@ const TRIGGERS: BatchTriggers = {
   'a marker is written': ({ marker }) => marker !== undefined,
 };
 
-export const transactionsRun: Scenario = scenarioInWorld(async (world) => {
+export const transactionsScenario: Scenario = scenarioInWorld(async (world) => {
   const cluster = bootCluster(world);
   const workload = new TransactionWorkload(world, cluster, cluster.addresses);
   const { prng, stage } = workload;

@@ -7,15 +7,15 @@
 import { defined } from '@relevo/base/assert';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { formatPartitionState } from '../checkers/metadata-watcher.ts';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
-import { consumePlainly } from '../workloads/plain-reader.ts';
+import { callConsumeRpc } from '../workloads/plain-reader.ts';
 import { RewindingReader } from '../workloads/rewinding-reader.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { TOPIC } from '../workloads/workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from '../workloads/workload.ts';
 
-export const truncationsRun: Scenario = scriptedScenario(
+export const logTruncationsScenario: Scenario = scriptedScenario(
   'truncations',
   async ({ world, prng, start }) => {
     const rig = await start();
@@ -23,10 +23,11 @@ export const truncationsRun: Scenario = scriptedScenario(
     const config = { 'unclean.leader.election.enable': true, 'min.insync.replicas': 1 };
     // Broker 2 has no replica. It stays up, so the controllers keep their quorum while 0 or 1 is
     // down.
-    await client.admin.createTopic({ topic: TOPIC, assignment: [[0, 1]], config });
-    const reader = new RewindingReader(rig, TOPIC, prng);
+    await client.admin.createTopic({ topic: DEFAULT_WORKLOAD_TOPIC, assignment: [[0, 1]], config });
+    const reader = new RewindingReader(rig, DEFAULT_WORKLOAD_TOPIC, prng);
     const channel = (await world.boot('plain')).transport.dial(addressOf(2));
-    const state = (): PartitionImage => defined(cluster.partitions(TOPIC)[0], 'the partition');
+    const state = (): PartitionImage =>
+      defined(cluster.partitions(DEFAULT_WORKLOAD_TOPIC)[0], 'the partition');
     const until = (what: string, holds: () => boolean): Promise<void> =>
       world.until(what, holds, LIVENESS_TIMEOUT_MS, () => formatPartitionState(state()));
     const { tally } = world;
@@ -34,17 +35,22 @@ export const truncationsRun: Scenario = scriptedScenario(
     async function send(min: number, max: number): Promise<void> {
       const producer = client.producer({ lingerMs: 0, deliveryTimeoutMs: LIVENESS_TIMEOUT_MS });
       for (let left = prng.integer(min, max); left > 0; left--)
-        await producer.send({ topic: TOPIC, value: `v${tally.acknowledged++}` });
+        await producer.send({ topic: DEFAULT_WORKLOAD_TOPIC, value: `v${tally.acknowledged++}` });
       await producer.close();
     }
 
     /** Checks that a raw `Consume` call that resumes after a truncated record fails with LOG_TRUNCATED. */
     async function askPlainly(offset: number, leaderEpoch: number): Promise<void> {
       const from = { case: 'offset', value: offset } as const;
-      const call = consumePlainly(channel, { topic: TOPIC, from, leaderEpoch, stopAtEnd: true });
+      const call = callConsumeRpc(channel, {
+        topic: DEFAULT_WORKLOAD_TOPIC,
+        from,
+        leaderEpoch,
+        stopAtEnd: true,
+      });
       const { code = 'success' } =
         (await world.within('the Consume call has ended', LIVENESS_TIMEOUT_MS, call)) ?? {};
-      assertInRun(
+      assertInSimulation(
         code === 'LOG_TRUNCATED',
         `Consume from ${offset}, after a truncated record of epoch ${leaderEpoch}, ended with ${code}`,
       );

@@ -12,16 +12,20 @@ import type { WorkerDecision } from '../workloads/queues/queue-history.ts';
 import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-context.ts';
 import type { QueueActor } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { applyDecision, outcomeOfError, receivedJobOf } from '../workloads/queues/sdk-workers.ts';
+import {
+  applyWorkerDecision,
+  ackOutcomeOfError,
+  receivedJobOf,
+} from '../workloads/queues/sdk-workers.ts';
 import { recordAcknowledgement } from '../workloads/queues/work.ts';
-import { connectSdk, pause } from '../workloads/workload-context.ts';
+import { connectSdk, sleepAsActor } from '../workloads/workload-context.ts';
 import { bootCluster, scenarioInWorld } from './staged.ts';
 
 /** A job with this value is postponed until the run ends. */
 const THROTTLED = 'throttled';
 const SERVED_WITHIN_MS = 20_000;
 
-export const turnsRun: Scenario = scenarioInWorld(async (world) => {
+export const queueFairnessScenario: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('turns');
   const cluster = bootCluster(world, () => QUEUE_SETTINGS);
   const hasRateLimit = prng.chance(0.5);
@@ -73,7 +77,7 @@ async function produce(actor: QueueActor): Promise<void> {
     }
   };
   await Promise.all(Array.from({ length: 24 }, () => send(THROTTLED, { partition: 0 })));
-  for (; stage.phase !== 'ending'; await pause(actor, prng.between(100, 500))) {
+  for (; stage.phase !== 'ending'; await sleepAsActor(actor, prng.between(100, 500))) {
     const deliverAt = prng.chance(0.3) ? ports.clock.wallMs() + prng.integer(0, 1_000) : undefined;
     await send('job', { topic: prng.pick(stage.topics), deliverAt });
   }
@@ -89,9 +93,11 @@ async function work(actor: QueueActor, hasRateLimit: boolean): Promise<void> {
       stage.phase !== 'ending' && received.value.startsWith(THROTTLED)
         ? { action: 'postpone', delayMs: prng.pick([0, 100, 300]) }
         : { action: 'accept' };
-    await pause(actor, prng.between(0, hasRateLimit ? 60 : 80 * concurrency));
+    await sleepAsActor(actor, prng.between(0, hasRateLimit ? 60 : 80 * concurrency));
     const answered = recordAcknowledgement(actor, received.job, decision);
-    answered(await applyDecision(actor, job, decision).then(() => 'confirmed', outcomeOfError));
+    answered(
+      await applyWorkerDecision(actor, job, decision).then(() => 'confirmed', ackOutcomeOfError),
+    );
   };
   const limit = hasRateLimit && { rateLimit: { max: 20, perMs: 1_000 } };
   const client = await connectSdk(actor);

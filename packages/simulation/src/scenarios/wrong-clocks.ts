@@ -9,31 +9,35 @@
  *     long-stop     all jump ahead, because that time has passed      deletion pauses, and then catches up
  */
 import { defined } from '@relevo/base/assert';
-import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { assertInRun, failOnAnomalies, simulate } from '../cluster/run.ts';
+import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
+import { assertInSimulation, failOnAnomalies, simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { DAY_MS, WallClocks, YEAR_MS } from '../faults/wall-clocks.ts';
-import { beginOutage, killAll } from '../faults/outages.ts';
+import {
+  CLUSTER_SECRET,
+  LIVENESS_TIMEOUT_MS,
+  simulatedBrokerHost,
+} from '../cluster/simulated-cluster.ts';
+import { DAY_MS, WallClockFaults, YEAR_MS } from '../faults/wall-clocks.ts';
+import { beginOutage, killNodesAtOnce } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
 import {
-  AGING_SETTINGS,
-  AgingWorkload,
+  DATA_EXPIRY_SETTINGS,
+  DataExpiryWorkload,
   GROUP_LIFETIME_MS,
-  LIFETIME_MS,
+  EXPIRING_DATA_LIFETIME_MS,
 } from '../workloads/aging/aging-workload.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
 import { connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import { SimulatedStore } from '../world/simulated-store.ts';
+import { SimulatedObjectStore } from '../world/simulated-store.ts';
 
 /** The role of each node: `b` for a broker, `c` for a controller, and `x` for both. */
 type Layout = string;
 
 interface Stage extends ClusterFixture {
   readonly prng: Prng;
-  readonly clocks: WallClocks;
-  readonly workload: AgingWorkload;
+  readonly clocks: WallClockFaults;
+  readonly workload: DataExpiryWorkload;
   /** The nodes whose clocks may be wrong in the profile `minority`. */
   readonly suspects: readonly number[];
 }
@@ -46,7 +50,7 @@ interface Profile {
 const WITH_MAJORITY = ['xxx', 'xxx', 'xxx', 'xxx', 'cbb', 'xxxbb', 'xxxxx', 'cccbb'];
 const OF_ANY_SIZE = ['x', 'x', 'xb', 'xxx', 'xxx', 'cbb'];
 
-export const CLOCK_PROFILES: Readonly<Record<string, Profile>> = {
+export const WRONG_CLOCK_PROFILES: Readonly<Record<string, Profile>> = {
   minority: { layouts: WITH_MAJORITY, run: wrongMinority },
   'no-majority': { layouts: ['xb', 'xxx'], run: noMajority },
   'all-wrong': { layouts: OF_ANY_SIZE, run: allWrong },
@@ -74,7 +78,7 @@ const PAUSE_SETTING = 'backup.restore.pause.ms';
 const SHORT_PAUSE_MS = 15_000;
 /** Slow heartbeats make a long run cheap. */
 const SETTINGS = {
-  ...AGING_SETTINGS,
+  ...DATA_EXPIRY_SETTINGS,
   'controller.quorum.heartbeat.interval.ms': '400',
   'controller.quorum.election.timeout.ms': '1200',
   'broker.heartbeat.interval.ms': '500',
@@ -82,15 +86,15 @@ const SETTINGS = {
   'leader.handback.delay.ms': '500',
 };
 
-export const wrongClocksRun: Scenario = (seed, options = {}) =>
+export const wrongClocksScenario: Scenario = (seed, options = {}) =>
   simulate({ seed, onLog: options.onLog }, async (world) => {
     const prng = world.prng.split('wrong-clocks');
     const name = options.profile ?? prng.pick(DRAWN);
-    const profile = defined(CLOCK_PROFILES[name], 'the profile exists');
+    const profile = defined(WRONG_CLOCK_PROFILES[name], 'the profile exists');
     const roles = prng.pick(profile.layouts);
     const ids = Array.from(roles, (_, id) => id);
     const brokers = ids.filter((id) => roles[id] !== 'c');
-    const clocks = new WallClocks(world, ids);
+    const clocks = new WallClockFaults(world, ids);
     world.count(`clocks: ${name}`);
     world.note('plan', 'scenario', `${name} with the nodes ${roles}`);
 
@@ -99,10 +103,10 @@ export const wrongClocksRun: Scenario = (seed, options = {}) =>
     const wrongAtFirst = isWrongAtFirst ? [prng.pick(ids)] : [];
     clocks.set(wrongAtFirst, drawError(prng));
     const lines = world.recordLines();
-    const cluster = new CheckedCluster(world, {
+    const cluster = new InvariantCheckedCluster(world, {
       brokers: ids.length,
       voters: ids.filter((id) => roles[id] !== 'b'),
-      store: new SimulatedStore(world),
+      store: new SimulatedObjectStore(world),
       secrets: () => [CLUSTER_SECRET],
       settings: (id) => ({
         ...SETTINGS,
@@ -117,7 +121,7 @@ export const wrongClocksRun: Scenario = (seed, options = {}) =>
     const first = wrongAtFirst[0] ?? (prng.chance(0.6) ? cluster.controller : prng.pick(ids));
     const others = ids.filter((id) => id !== first);
     const suspects = [first, ...(ids.length === 5 && prng.chance(0.7) ? [prng.pick(others)] : [])];
-    const workload = new AgingWorkload(rig, brokers, () => clocks.trueMs);
+    const workload = new DataExpiryWorkload(rig, brokers, () => clocks.trueMs);
     // Mostly, a suspect leads the topics.
     const leader = prng.chance(0.7) ? brokers.find((id) => suspects.includes(id)) : undefined;
     const at = leader === undefined ? prng.integer(0, brokers.length - 1) : brokers.indexOf(leader);
@@ -184,7 +188,7 @@ async function noMajority(stage: Stage): Promise<void> {
       await world.sleep(prng.between(3_000, 12_000));
     } else {
       await workload.duringOutage(async () => {
-        await killAll(cluster, cluster.ids, 'keep');
+        await killNodesAtOnce(cluster, cluster.ids, 'keep');
         jump();
         await cluster.start(cluster.ids.filter((id) => id !== absent));
         await world.sleep(prng.between(2_000, 8_000));
@@ -272,7 +276,8 @@ async function longStop(stage: Stage): Promise<void> {
     await endAt(clocks.trueMs);
     await lifetimes.exemptDuring(() => setPause(stage, 0));
   }
-  const isTicking = (): boolean => workload.ticks.lastMs > clocks.trueMs - LIFETIME_MS;
+  const isTicking = (): boolean =>
+    workload.ticks.lastMs > clocks.trueMs - EXPIRING_DATA_LIFETIME_MS;
   await world.until('the schedule goes on', isTicking, LIVENESS_TIMEOUT_MS);
 }
 
@@ -293,7 +298,7 @@ async function changeAll(stage: Stage, change: (id: number) => void): Promise<vo
 function restartAll(stage: Stage, meanwhile: () => void): Promise<void> {
   const { world, cluster, prng, workload } = stage;
   return workload.duringOutage(async () => {
-    await killAll(cluster, cluster.ids, prng.pick(['keep', 'lose']));
+    await killNodesAtOnce(cluster, cluster.ids, prng.pick(['keep', 'lose']));
     meanwhile();
     // Until a late node answers, the others may have no majority.
     const late = prng.chance(0.7) ? prng.pick(cluster.ids) : undefined;
@@ -311,7 +316,7 @@ function takeOut(stage: Stage, id: number, kind: Outage, meanwhile?: () => void)
     await world.sleep(prng.between(0, AWAY_MS_MAX / 2));
     meanwhile?.();
     await world.sleep(prng.between(0, AWAY_MS_MAX / 2));
-    world.note('undo', hostOf(id), kind);
+    world.note('undo', simulatedBrokerHost(id), kind);
     end();
     await untilInSync(stage);
   });
@@ -321,12 +326,12 @@ function takeOut(stage: Stage, id: number, kind: Outage, meanwhile?: () => void)
 function startCutOff(stage: Stage, id: number, meanwhile: () => void): Promise<void> {
   const { world, cluster, prng, workload } = stage;
   return workload.duringOutage(async () => {
-    await killAll(cluster, [id], 'keep');
+    await killNodesAtOnce(cluster, [id], 'keep');
     const heal = await beginOutage(cluster, id, 'isolate', []);
     meanwhile();
     cluster.boot(id);
     await world.sleep(prng.between(2_000, AWAY_MS_MAX));
-    world.note('undo', hostOf(id), 'isolate');
+    world.note('undo', simulatedBrokerHost(id), 'isolate');
     heal();
     await untilInSync(stage);
   });
@@ -338,7 +343,7 @@ function startShortHanded(stage: Stage, meanwhile: () => void): Promise<void> {
   const suspect = prng.pick(suspects);
   const absent = prng.pick(cluster.ids.filter((id) => !suspects.includes(id)));
   return workload.duringOutage(async () => {
-    await killAll(cluster, [suspect, absent], 'keep');
+    await killNodesAtOnce(cluster, [suspect, absent], 'keep');
     meanwhile();
     cluster.boot(suspect);
     await world.sleep(prng.between(2_000, 1.5 * AWAY_MS_MAX));
@@ -361,9 +366,12 @@ async function untilInSync({ cluster }: Stage): Promise<void> {
 async function untilAllHasGone({ world, clocks, workload }: Stage): Promise<void> {
   const { lifetimes } = workload;
   const untilGone = async (): Promise<void> => {
-    const [dueMs, endMs] = [clocks.trueMs + LIFETIME_MS, world.nowMs + 2 * LIVENESS_TIMEOUT_MS];
+    const [dueMs, endMs] = [
+      clocks.trueMs + EXPIRING_DATA_LIFETIME_MS,
+      world.nowMs + 2 * LIVENESS_TIMEOUT_MS,
+    ];
     while (lifetimes.hasDue(dueMs)) {
-      assertInRun(world.nowMs < endMs, 'liveness: things are neither gone nor late');
+      assertInSimulation(world.nowMs < endMs, 'liveness: things are neither gone nor late');
       await world.sleep(250);
     }
   };

@@ -6,12 +6,12 @@
 import { defined } from '@relevo/base/assert';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
-import type { ArchiveChecker, ModelRestorePoint } from '../checkers/archive-checker.ts';
-import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import type { ArchiveChecker, ExpectedRestorePoint } from '../checkers/archive-checker.ts';
+import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import {
-  tryCall,
+  tryClusterCall,
   checkRestoredPartition,
-  withRetries,
+  retryUntilClusterAnswers,
 } from '../workloads/archive/check-restored.ts';
 import { readTieredRecords } from '../workloads/archive/old-records.ts';
 import {
@@ -22,9 +22,9 @@ import {
 import type { RestoredCluster } from '../workloads/archive/restored-cluster.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { drawShortSettings } from '../workloads/workload-context.ts';
+import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
 import type { Prng } from '../world/prng.ts';
-import { HEALTHY_STORE } from '../world/simulated-store.ts';
+import { NO_OBJECT_STORE_FAULTS } from '../world/simulated-store.ts';
 import { ADMIN_CALL_OPTIONS } from './steps/operations.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import { rackOf } from './swarm-plan.ts';
@@ -36,7 +36,7 @@ const REUSED_NAMES = /^(undo-|again)/;
 const STILL_NEEDED = /^(broker-|restored|client$)/;
 
 interface TopicRestore {
-  readonly point: ModelRestorePoint;
+  readonly point: ExpectedRestorePoint;
   readonly topic: string;
   readonly as: string;
 }
@@ -64,7 +64,7 @@ export class ArchiveWorkload {
     this.#stops = [
       every(100, () => this.#tier()),
       every(200, () => this.#read()),
-      every(700, () => tryCall(world, this.#createPoint(swarm))),
+      every(700, () => tryClusterCall(world, this.#createPoint(swarm))),
       every(250, async () => {
         if (this.#clusters.length === 0 && world.nowMs > restoreAtMs) this.#restoreCluster();
         if (prng.chance(0.1)) await this.#restoreTopic();
@@ -78,7 +78,7 @@ export class ArchiveWorkload {
     const chance = this.#prng.pick([0, 0.02]);
     // The final checks read much tiered data, so let some object store reads fail during them.
     const endFailures = this.#checker.store.degrade(
-      { ...HEALTHY_STORE, latencyMs: 1, failureChance: chance, garbleChance: chance },
+      { ...NO_OBJECT_STORE_FAULTS, latencyMs: 1, failureChance: chance, garbleChance: chance },
       ({ host, operation, key }) =>
         operation === 'get' && key.includes('/ranges/') && cluster.hosts.includes(host),
     );
@@ -91,7 +91,9 @@ export class ArchiveWorkload {
 
   async #stop(): Promise<void> {
     await Promise.all(this.#stops.map((stop) => stop()));
-    await withRetries(this.#swarm.world, 'a point is made', () => this.#createPoint(this.#swarm));
+    await retryUntilClusterAnswers(this.#swarm.world, 'a point is made', () =>
+      this.#createPoint(this.#swarm),
+    );
     if (this.#clusters.length === 0 || this.#prng.chance(0.1)) this.#restoreCluster();
   }
 
@@ -100,10 +102,12 @@ export class ArchiveWorkload {
     const restored = await Promise.all(this.#clusters);
     for (const { name: topic } of topics.live) {
       if (this.#prng.chance(0.5))
-        await tryCall(world, client.admin.deleteTopic(topic, { purge: true }));
-      else await tryCall(world, client.admin.deleteRecords({ topic, before: 'latest' }));
+        await tryClusterCall(world, client.admin.deleteTopic(topic, { purge: true }));
+      else await tryClusterCall(world, client.admin.deleteRecords({ topic, before: 'latest' }));
       if (cluster.image.topicsByName.has(topic) || this.#prng.chance(0.6)) continue;
-      await withRetries(world, `${topic} is erased`, () => client.admin.backups.eraseTopic(topic));
+      await retryUntilClusterAnswers(world, `${topic} is erased`, () =>
+        client.admin.backups.eraseTopic(topic),
+      );
       world.count('archive: topics erased');
     }
     await cluster.until(() => [
@@ -114,7 +118,7 @@ export class ArchiveWorkload {
     ]);
     // Stop creating restore points, so that the last one does not expire while it is verified.
     const set = { 'backup.interval.ms': 0 };
-    await withRetries(world, 'regular points end', () =>
+    await retryUntilClusterAnswers(world, 'regular points end', () =>
       client.admin.alterBrokerSettings({ set }).then(() => true),
     );
     const rigs = [this.#swarm, ...restored];
@@ -144,7 +148,10 @@ export class ArchiveWorkload {
         ? { 'local.retention.bytes': 0 }
         : { 'local.retention.ms': 100 };
       const set = { 'remote.storage.enable': true, 'segment.ms': 1_000, ...local };
-      await tryCall(world, client.admin.alterTopicConfig({ topic, set, ...ADMIN_CALL_OPTIONS }));
+      await tryClusterCall(
+        world,
+        client.admin.alterTopicConfig({ topic, set, ...ADMIN_CALL_OPTIONS }),
+      );
     }
   }
 
@@ -162,7 +169,7 @@ export class ArchiveWorkload {
     const timeoutMs = world.withDistanceAllowance(ADMIN_CALL_OPTIONS.timeoutMs);
     const { id } = await client.admin.backups.create({ timeoutMs });
     const { completeUntilMs } = defined(this.#checker.points.get(id), 'a new point is listed');
-    assertInRun(
+    assertInSimulation(
       completeUntilMs >= askedMs,
       `B2: point ${id} was requested at ${askedMs} ms, but lacks what was committed at ${completeUntilMs} ms`,
     );
@@ -185,7 +192,7 @@ export class ArchiveWorkload {
     };
     const restore = { point, ...names };
     this.#topicRestores.push(restore);
-    await tryCall(
+    await tryClusterCall(
       world,
       client.admin.backups.restoreTopic(point.id, { ...names, ...ADMIN_CALL_OPTIONS, wait: false }),
     );
@@ -209,7 +216,7 @@ export class ArchiveWorkload {
     const sizes = hasRacks ? [3, 4] : [1, 1, 2, 2, 3, 4];
     const brokers = this.#prng.pick(sizes.filter((count) => count !== plan.brokers));
     const settings = {
-      ...drawShortSettings(world),
+      ...drawFastBrokerSettings(world),
       ...plan.settings,
       // Do not let producer ids expire while producers are still retrying at the restored cluster.
       'producer.id.expiration.ms': '86400000',
@@ -228,7 +235,7 @@ export class ArchiveWorkload {
   /** Checks that garbage collection deletes all unreferenced objects, and leaves the last restore point intact. */
   async #checkCollection(rig: ClusterFixture): Promise<void> {
     const { world, cluster, client } = rig;
-    await withRetries(world, 'a point is made', () => this.#createPoint(rig));
+    await retryUntilClusterAnswers(world, 'a point is made', () => this.#createPoint(rig));
     const garbage = new Set(this.#checker.uncollectedObjects(cluster));
     const left = (): string[] =>
       this.#checker.uncollectedObjects(cluster).filter((key) => garbage.has(key));
@@ -240,7 +247,7 @@ export class ArchiveWorkload {
         : [`the garbage collection stays in round ${round()}`],
     );
     failOnAnomalies(left().map((key) => `leaked-object: nothing needs ${key}, but it stays`));
-    const problems = await withRetries(world, 'a point is verified', async () => {
+    const problems = await retryUntilClusterAnswers(world, 'a point is verified', async () => {
       const id = [...cluster.image.points.keys()].at(-1) ?? '';
       const checked = await client.admin.backups.verify(id);
       return cluster.image.points.has(id) ? checked.problems : undefined;

@@ -1,24 +1,24 @@
 /** Lists the situations that a large set of random runs should reach, so that those never reached can be reported. */
-import { PROFILES } from './profiles.ts';
+import { SWARM_PROFILES } from './profiles.ts';
 import {
   BALANCER_STEPS,
   CLUSTER_LAYOUTS,
-  MOVE_STEPS,
+  PARTITION_MOVE_STEPS,
   STORE_FAULTS,
-  TRIGGERS,
+  SWARM_FAULT_TRIGGERS,
   VOTER_CHANGES,
-  categoryOf,
-  describeLayout,
+  swarmStepCategory,
+  describeClusterLayout,
 } from './swarm-plan.ts';
 
 export const EXPECTED_COVERAGE: readonly string[] = [
   ...[
-    ...PROFILES.mixed.kinds,
+    ...SWARM_PROFILES.mixed.kinds,
     ...STORE_FAULTS,
     ...VOTER_CHANGES,
-    ...MOVE_STEPS,
+    ...PARTITION_MOVE_STEPS,
     ...BALANCER_STEPS,
-  ].map((kind) => `${categoryOf(kind)}: ${kind}`),
+  ].map((kind) => `${swarmStepCategory(kind)}: ${kind}`),
   'checked: removals of replicas',
   'kills and power cuts: with tails',
   'archive: remote records read',
@@ -38,8 +38,8 @@ export const EXPECTED_COVERAGE: readonly string[] = [
   'unclean election: committed records are lost',
   'lost with acks=leader',
   'lost with acks=all',
-  ...TRIGGERS.map((trigger) => `trigger: ${trigger}`),
-  ...Object.keys(PROFILES.mixed.workloads).map((workload) => `workload: ${workload}`),
-  ...CLUSTER_LAYOUTS.map((layout) => `cluster: ${describeLayout(layout)}`),
+  ...SWARM_FAULT_TRIGGERS.map((trigger) => `trigger: ${trigger}`),
+  ...Object.keys(SWARM_PROFILES.mixed.workloads).map((workload) => `workload: ${workload}`),
+  ...CLUSTER_LAYOUTS.map((layout) => `cluster: ${describeClusterLayout(layout)}`),
   ...[1, 2, 3, 4, 5].map((replicas) => `replication factor: ${replicas}`),
 ];

@@ -1,26 +1,32 @@
 /** Generates a run's plan from a seed. Each seed enables only a few kinds of faults, so these often coincide. */
-import { drawTopic } from '../workloads/topic-plan.ts';
-import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
+import { drawTopicPlan } from '../workloads/topic-plan.ts';
+import type { ClientLoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
 import { Prng } from '../world/prng.ts';
-import { PROFILES } from './profiles.ts';
-import type { Profile, ProfileName } from './profiles.ts';
-import { withSites } from './sites/draw-sites.ts';
+import { SWARM_PROFILES } from './profiles.ts';
+import type { SwarmProfile, SwarmProfileName } from './profiles.ts';
+import { withStandbySitePlan } from './sites/draw-sites.ts';
 import {
   BALANCER_STEPS,
   FIVE_NODE_LAYOUT,
   CLUSTER_LAYOUTS,
-  MIN_RACKS,
-  MOVE_STEPS,
+  LOWEST_MIN_INSYNC_RACKS,
+  PARTITION_MOVE_STEPS,
   RACKS,
   RACK_STEPS,
-  RECORDED_LAYOUT,
+  OLD_RELEASE_CLUSTER_LAYOUT,
   STORE_FAULTS,
   VOTER_CHANGES,
   WORKLOADS,
-  categoryOf,
-  isDamage,
+  swarmStepCategory,
+  isDataDamageStep,
 } from './swarm-plan.ts';
-import type { SwarmStep, StepKind, SwarmPlan, Trigger, WorkloadName } from './swarm-plan.ts';
+import type {
+  SwarmStep,
+  SwarmStepKind,
+  SwarmPlan,
+  SwarmFaultTrigger,
+  WorkloadName,
+} from './swarm-plan.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -34,7 +40,7 @@ const VOTER_CHANGE_MS = 4_000;
 /** The fraction of runs in which `replica.quiet.ms` is lowered, so that replicas go idle after half a second. */
 const QUIET_SHARE = 0.2;
 /** Faults that take effect at once, and so can be aimed at a brief event such as an election. */
-const SUDDEN: readonly StepKind[] = [
+const SUDDEN: readonly SwarmStepKind[] = [
   'kill',
   'powerCut',
   'powerCutAll',
@@ -42,7 +48,7 @@ const SUDDEN: readonly StepKind[] = [
   'isolate',
   'hungDisk',
 ];
-const COMMON_TRIGGERS: readonly Trigger[] = [
+const COMMON_TRIGGERS: readonly SwarmFaultTrigger[] = [
   'truncation',
   'snapshot',
   'snapshotInstall',
@@ -57,9 +63,9 @@ const COMMON_TRIGGERS: readonly Trigger[] = [
 /** The one-way delay between distant racks. `cluster.round.trip.ms` allows no more than twice this. */
 const DISTANT_MS = 200;
 
-export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'): SwarmPlan {
+export function drawSwarmPlan(seed: number | string, name: SwarmProfileName = 'mixed'): SwarmPlan {
   const prng = new Prng(seed).split(`swarm/${name}`);
-  const profile = PROFILES[name];
+  const profile = SWARM_PROFILES[name];
   const workloads = drawWorkloads(prng, profile);
   // These workloads check timeouts to a few milliseconds, so faults that skew timing are left out.
   const isTimed = workloads.includes('transactions') || workloads.includes('queues');
@@ -89,7 +95,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   if (damagesTwo && prng.chance(0.5))
     steps.push({ ...added, kind: 'damagedRestart', atMs: prng.integer(0, durationMs) });
   const lossy = prng.split('unclean elections');
-  if (workloads.includes('lossy') && !steps.some(({ kind }) => isDamage(kind))) {
+  if (workloads.includes('lossy') && !steps.some(({ kind }) => isDataDamageStep(kind))) {
     for (let left = lossy.pick([0, 1, 1, 2, 3]); left > 0; left--)
       steps.push({
         ...added,
@@ -110,7 +116,11 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const drawnLayout = prng.pick(
     profile.layouts ?? (prng.chance(0.6) ? CLUSTER_LAYOUTS.slice(0, 1) : CLUSTER_LAYOUTS),
   );
-  const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODE_LAYOUT : drawnLayout;
+  const layout = isUpgrade
+    ? OLD_RELEASE_CLUSTER_LAYOUT
+    : damagesTwo
+      ? FIVE_NODE_LAYOUT
+      : drawnLayout;
   const damage = damagesTwo ? { damagedMax: 2 } : {};
   const isSettled = prng.split('settled').chance(profile.settled ?? 0);
   // Give the write-ahead journal at least 128 KiB. A smaller one would fill up and be bypassed.
@@ -150,7 +160,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       ...undo,
       ...((isQuiet || quiet.chance(QUIET_SHARE)) && { 'replica.quiet.ms': '500' }),
       ...(racks && {
-        'min.insync.racks': String(MIN_RACKS),
+        'min.insync.racks': String(LOWEST_MIN_INSYNC_RACKS),
         'replica.selector.class': 'rack-aware',
         ...(racks.chance(0.5) && { 'leader.preferred.racks': drawPreferredRacks(racks) }),
       }),
@@ -173,7 +183,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     ...(isUpgrade && { recording: prng.uint32() }),
   };
   if (profile.changesAddresses === true) return withAddressChanges(prng.split('addresses'), plan);
-  return sites ? withSites(sites, plan) : plan;
+  return sites ? withStandbySitePlan(sites, plan) : plan;
 }
 
 /** Makes a plan's nodes change their IPs at restarts. Stale DNS makes such runs long, so the load is lowered. */
@@ -208,23 +218,27 @@ export function drawReplicatedTopic(
 ): TopicPlan {
   if (rackDistanceMs !== undefined) {
     // Keep `min.insync.replicas` low, so that it cannot hide a bug in `min.insync.racks`.
-    const topic = drawTopic(prng);
+    const topic = drawTopicPlan(prng);
     const config = { ...topic.config, 'min.insync.replicas': prng.pick([1, 1, 2]) };
-    return { partitions: topic.partitions, replicationFactor: prng.integer(MIN_RACKS, 4), config };
+    return {
+      partitions: topic.partitions,
+      replicationFactor: prng.integer(LOWEST_MIN_INSYNC_RACKS, 4),
+      config,
+    };
   }
   if (damagedMax > 1) {
-    const topic = drawTopic(prng);
+    const topic = drawTopicPlan(prng);
     const config = { ...topic.config, 'min.insync.replicas': damagedMax + 1 };
     return { partitions: topic.partitions, replicationFactor: 2 * damagedMax + 1, config };
   }
-  const copiesMin = steps.some(({ kind }) => isDamage(kind)) ? 2 : 1;
+  const copiesMin = steps.some(({ kind }) => isDataDamageStep(kind)) ? 2 : 1;
   const replicationFactor = Math.min(brokers, prng.integer(copiesMin, 5));
   const minInSync = Math.min(replicationFactor, prng.pick([copiesMin, 2, 2, 3]));
-  const { partitions, config } = drawTopic(prng);
+  const { partitions, config } = drawTopicPlan(prng);
   return { partitions, replicationFactor, config: { ...config, 'min.insync.replicas': minInSync } };
 }
 
-function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
+function drawWorkloads(prng: Prng, profile: SwarmProfile): WorkloadName[] {
   // The listed workloads use separate random generators, so they affect no other choice of a seed.
   const drawn = WORKLOADS.filter((each) =>
     (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo', 'archive', 'quiet'].includes(each)
@@ -246,7 +260,7 @@ function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
 
 function drawSteps(
   prng: Prng,
-  kinds: readonly StepKind[],
+  kinds: readonly SwarmStepKind[],
   workloads: readonly WorkloadName[],
   durationMs: number,
 ): SwarmStep[] {
@@ -256,7 +270,7 @@ function drawSteps(
     ...Array.from({ length: prng.integer(1, 5) }, () => prng.pick(kinds)),
   ];
   if (kinds.includes('clientFault')) enabled.push('clientFault');
-  const draw = (kind: StepKind): SwarmStep => ({
+  const draw = (kind: SwarmStepKind): SwarmStep => ({
     kind,
     atMs: prng.integer(0, durationMs),
     lastsMs: Math.round(prng.pick([50, 400, 1_500]) * prng.between(0.5, 1.5)),
@@ -270,7 +284,7 @@ function drawSteps(
     triggers.push('coordinatorWrite');
   if (timed.some(({ kind }) => kind === 'wipedDisk')) triggers.push('voterChange');
   const faults = enabled.filter(
-    (kind) => categoryOf(kind) === 'fault' && kind !== 'permanentOneWay',
+    (kind) => swarmStepCategory(kind) === 'fault' && kind !== 'permanentOneWay',
   );
   const aimed = triggers.map((trigger) => ({
     ...draw(prng.pick(prng.chance(0.7) ? sudden : faults)),
@@ -291,7 +305,7 @@ function drawVoterChanges(prng: Prng, others: readonly SwarmStep[]): SwarmStep[]
     return { kind: prng.pick(VOTER_CHANGES), atMs, lastsMs: 0, node, seed: prng.uint32() };
   });
   const faults = others.filter(
-    ({ kind, trigger }) => categoryOf(kind) === 'fault' && trigger === undefined,
+    ({ kind, trigger }) => swarmStepCategory(kind) === 'fault' && trigger === undefined,
   );
   const sudden = faults.filter(({ kind }) => SUDDEN.includes(kind));
   return [
@@ -307,11 +321,11 @@ function drawVoterChanges(prng: Prng, others: readonly SwarmStep[]): SwarmStep[]
 
 /** Plans random partition reassignments, plus copies of some faults that strike in the middle of one. */
 function drawMoves(prng: Prng, others: readonly SwarmStep[], durationMs: number): SwarmStep[] {
-  const faults = others.filter(({ kind }) => categoryOf(kind) === 'fault');
+  const faults = others.filter(({ kind }) => swarmStepCategory(kind) === 'fault');
   const moves = Array.from({ length: prng.integer(1, 4) }, (): SwarmStep => {
     const fault = faults.length > 0 && prng.chance(0.5) ? prng.pick(faults) : undefined;
     return {
-      kind: prng.pick<StepKind>(prng.chance(0.8) ? MOVE_STEPS : BALANCER_STEPS),
+      kind: prng.pick<SwarmStepKind>(prng.chance(0.8) ? PARTITION_MOVE_STEPS : BALANCER_STEPS),
       atMs: Math.max(0, (fault?.atMs ?? prng.integer(0, durationMs)) + prng.integer(-100, 100)),
       lastsMs: Math.round(prng.pick([20, 200, 1_000]) * prng.between(0.5, 1.5)),
       node: fault?.node ?? prng.integer(0, 6),
@@ -322,7 +336,7 @@ function drawMoves(prng: Prng, others: readonly SwarmStep[], durationMs: number)
     .filter(({ kind }) => SUDDEN.includes(kind))
     .slice(0, prng.integer(0, 2))
     .map((step): SwarmStep => {
-      const trigger = prng.pick<Trigger>(['logDeletion', 'isrGrown']);
+      const trigger = prng.pick<SwarmFaultTrigger>(['logDeletion', 'isrGrown']);
       return { ...step, atMs: prng.pick(moves).atMs, trigger, seed: prng.uint32() };
     });
   const added: SwarmStep = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
@@ -353,7 +367,7 @@ export const drawPreferredRacks = (prng: Prng): string =>
 
 /** Plans faults of the object store, and faults that hit a node during an upload or a garbage collection. */
 function drawStoreSteps(prng: Prng, durationMs: number): SwarmStep[] {
-  const draw = (kinds: readonly StepKind[]): SwarmStep => ({
+  const draw = (kinds: readonly SwarmStepKind[]): SwarmStep => ({
     kind: prng.pick(kinds),
     atMs: prng.integer(0, durationMs),
     lastsMs: Math.round(prng.pick([100, 500, 2_000]) * prng.between(0.5, 1.5)),
@@ -401,7 +415,7 @@ function drawSettings(prng: Prng, isDistant: boolean): Record<string, string> {
   return Object.fromEntries(chosen.map(([name, values]) => [name, String(prng.pick(values))]));
 }
 
-const drawLoad = (prng: Prng): LoadPlan => ({
+const drawLoad = (prng: Prng): ClientLoadPlan => ({
   producers: prng.integer(1, 2),
   sendEveryMs: prng.pick([20, 40, 80]),
   lingerMs: prng.pick([0, 5]),

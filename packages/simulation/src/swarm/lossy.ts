@@ -1,15 +1,15 @@
 /** Writes with acks=1 and acks=all to a topic that may have unclean elections, and checks which records get lost. */
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import { checkLosses, isLostUncleanly } from '../checkers/losses.ts';
-import type { LossySend } from '../checkers/losses.ts';
+import { checkRecordLosses, isLostInUncleanElection } from '../checkers/losses.ts';
+import type { LossTolerantSend } from '../checkers/losses.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
-import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { RewindingReader } from '../workloads/rewinding-reader.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
 import type { SwarmContext } from './steps/step-context.ts';
-import { isDamage } from './swarm-plan.ts';
+import { isDataDamageStep } from './swarm-plan.ts';
 
 export const LOSSY_TOPIC = 'lossy';
 
@@ -17,7 +17,7 @@ export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Pro
   const { world, plan, cluster, client } = swarm;
   const prng = world.prng.split('lossy');
   // No unclean elections in runs with disk damage, which could hit the only remaining copy.
-  const hasDamage = plan.steps.some(({ kind }) => isDamage(kind));
+  const hasDamage = plan.steps.some(({ kind }) => isDataDamageStep(kind));
   const isUnclean = !hasDamage && plan.steps.some(({ kind }) => kind === 'uncleanElection');
   const { topicId } = await client.admin.createTopic({
     topic: LOSSY_TOPIC,
@@ -33,10 +33,10 @@ export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Pro
   const at = { topicId, partition: 0 };
   const { partitions: checker } = cluster.monitor;
   const reader = new RewindingReader(swarm, LOSSY_TOPIC, prng);
-  const sends: LossySend[] = [];
+  const sends: LossTolerantSend[] = [];
   const unsettled: Promise<void>[] = [];
-  const send = async (producer: Producer, acks: LossySend['acks']): Promise<void> => {
-    const sent: LossySend = { value: `${acks}-${sends.length}`, acks, outcome: 'pending' };
+  const send = async (producer: Producer, acks: LossTolerantSend['acks']): Promise<void> => {
+    const sent: LossTolerantSend = { value: `${acks}-${sends.length}`, acks, outcome: 'pending' };
     sends.push(sent);
     try {
       const receipt = await producer.send({ topic: LOSSY_TOPIC, value: sent.value });
@@ -44,8 +44,8 @@ export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Pro
       world.note('ack', acks, `${sent.value} at ${LOSSY_TOPIC}-0@${receipt.offset}`);
       const isKnown =
         checker.isCommitted(at, receipt.offset) ||
-        isLostUncleanly(checker.uncleanElections(at), receipt);
-      assertInRun(
+        isLostInUncleanElection(checker.uncleanElections(at), receipt);
+      assertInSimulation(
         acks === 'leader' || isKnown,
         `P6: "${sent.value}" is acknowledged, but not committed`,
       );
@@ -85,7 +85,7 @@ export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Pro
     const { truncations } = reader;
     const replicas = cluster.intactReplicas(`${LOSSY_TOPIC}-0`);
     failOnAnomalies([
-      ...checkLosses({
+      ...checkRecordLosses({
         sends,
         log,
         leaderEpoch,

@@ -8,9 +8,9 @@ import {
   PROCESS_FAULTS,
   RACK_STEPS,
 } from './swarm-plan.ts';
-import type { ClusterLayout, StepKind, WorkloadName } from './swarm-plan.ts';
+import type { ClusterLayout, SwarmStepKind, WorkloadName } from './swarm-plan.ts';
 
-export type ProfileName =
+export type SwarmProfileName =
   | 'mixed'
   | 'replication'
   | 'quorum'
@@ -42,10 +42,10 @@ export type ProfileName =
   | 'addresses'
   | 'idle';
 
-export interface Profile {
+export interface SwarmProfile {
   readonly description: string;
   /** The kinds of faults and operations that this profile allows. Each seed enables a few of them. */
-  readonly kinds: readonly StepKind[];
+  readonly kinds: readonly SwarmStepKind[];
   /** The chance that a run has each workload. `http` brings `transactions` and `queues` with it. */
   readonly workloads: Readonly<Partial<Record<WorkloadName, number>>>;
   /** The chance that voters are added or removed in a run. Default: 0. */
@@ -79,7 +79,7 @@ const ALL = [...OUTAGES, ...DISK_FAULTS, ...DAMAGE_FAULTS, ...ADMIN_OPERATIONS];
 const TOPIC_CHANGES = ['create', 'delete', 'grow', 'alter'] as const;
 const RECORDS = { sdk: 1, kafka: 0.3, plain: 0.15, probes: 0.5 };
 
-const ZONES: Profile = {
+const ZONES: SwarmProfile = {
   description: 'three distant racks, of which one is cut off or loses its disks',
   kinds: [
     ...OUTAGES,
@@ -104,7 +104,7 @@ const ZONES: Profile = {
   layouts: [4, 5, 6].map((nodes) => ({ nodes, brokers: nodes, voters: 3 })),
 };
 
-export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
+export const SWARM_PROFILES: Readonly<Record<SwarmProfileName, SwarmProfile>> = {
   mixed: {
     description: 'all faults, admin operations and workloads',
     kinds: ALL,
@@ -259,7 +259,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       'wipedDisk',
       'olderDisk',
       'rollingRestart',
-      ...Array<StepKind>(4).fill('stalledMetadata'),
+      ...Array<SwarmStepKind>(4).fill('stalledMetadata'),
     ],
     workloads: { security: 1, sdk: 0.2 },
     layouts: CLUSTER_LAYOUTS.slice(0, 3),
@@ -368,10 +368,10 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   },
 };
 
-const isProfile = (name: string): name is ProfileName => Object.hasOwn(PROFILES, name);
+const isProfile = (name: string): name is SwarmProfileName => Object.hasOwn(SWARM_PROFILES, name);
 
 /** Throws if there is no such profile. */
-export function profileNamed(name = 'mixed'): ProfileName {
+export function swarmProfileNamed(name = 'mixed'): SwarmProfileName {
   if (isProfile(name)) return name;
-  throw new Error(`unknown profile ${name}; use one of: ${Object.keys(PROFILES).join(', ')}`);
+  throw new Error(`unknown profile ${name}; use one of: ${Object.keys(SWARM_PROFILES).join(', ')}`);
 }

@@ -1,22 +1,22 @@
 /** A workload whose replicas are so idle that they close their files, and a fault that damages those closed files. */
 import type { Partition } from '@relevo/replicas/partition';
-import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
+import { isIdleWithClosedFiles, openReplicasOnBroker } from '../checkers/quiet-checker.ts';
 import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/idle-replica-damage.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
-import { WrittenTopic } from '../workloads/written-topic.ts';
-import type { StepAction, SwarmContext } from './steps/step-context.ts';
+import { TopicUnderWriteLoad } from '../workloads/written-topic.ts';
+import type { SwarmStepAction, SwarmContext } from './steps/step-context.ts';
 
 const TOPIC = 'quiet';
 const PARTITIONS = 3;
 
 const replicasOf = ({ cluster }: SwarmContext, id: number): Partition[] =>
-  replicasOn(cluster, id).filter(({ topic }) => topic === TOPIC);
+  openReplicasOnBroker(cluster, id).filter(({ topic }) => topic === TOPIC);
 
 /** Starts a workload that is mostly idle. Resolves when all its replicas have closed their files. */
 export async function startIdleWorkload(swarm: SwarmContext): Promise<() => Promise<void>> {
   const { world, cluster } = swarm;
   const prng = world.prng.split('quiet');
-  const topic = await WrittenTopic.create(swarm, {
+  const topic = await TopicUnderWriteLoad.create(swarm, {
     topic: TOPIC,
     partitions: PARTITIONS,
     replicationFactor: 3,
@@ -44,9 +44,9 @@ export async function startIdleWorkload(swarm: SwarmContext): Promise<() => Prom
   };
 }
 
-export const damageQuietReplica: StepAction = async (context) => {
+export const damageIdleReplicaStep: SwarmStepAction = async (context) => {
   const { cluster, id, prng } = context;
-  const quiet = replicasOf(context, id).filter(hasClosedFiles);
+  const quiet = replicasOf(context, id).filter(isIdleWithClosedFiles);
   if (quiet.length === 0) return 'skipped';
   const isDone = damageIdleReplica(
     cluster,

@@ -3,10 +3,10 @@
  * broker. The power may fail during the first start, which converts the files.
  */
 import { Buffer } from 'node:buffer';
-import { parentOf } from '@relevo/log/files/checkpoint-file';
+import { parentDirectoryOf } from '@relevo/log/files/checkpoint-file';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { World } from '../world/world.ts';
-import type { RecordedCluster, Recording } from './recording-format.ts';
+import type { OldReleaseClusterData, OldReleaseRecording } from './recording-format.ts';
 import { keepRemovingThrottles } from './steps/moves.ts';
 import { crashAndRestart } from './steps/process-faults.ts';
 import type { SwarmContext } from './steps/step-context.ts';
@@ -15,7 +15,11 @@ import type { SwarmCluster } from './swarm-cluster.ts';
 const GROUP = 'readers';
 
 /** Writes the saved data directories of an earlier release to the nodes' simulated disks, and syncs them. */
-export function unpackRecording(world: World, recording: Recording, cluster: SwarmCluster): void {
+export function unpackOldReleaseData(
+  world: World,
+  recording: OldReleaseRecording,
+  cluster: SwarmCluster,
+): void {
   const { commit, files, hasDelivery } = recording;
   world.note('phase', 'scenario', `the data directories are from commit ${commit}`);
   if (hasDelivery === true) cluster.outdated.clear();
@@ -25,12 +29,13 @@ export function unpackRecording(world: World, recording: Recording, cluster: Swa
     const path = [dataDir, ...below].join('/');
     const bytes = Buffer.from(content, 'base64');
     const port = disk.port();
-    port.makeDirectory(parentOf(path));
+    port.makeDirectory(parentDirectoryOf(path));
     const file = port.open(path, 'create');
     file.write(bytes, 0);
     file.datasyncNow();
     file.close();
-    for (let at = path; at !== ''; at = parentOf(at)) port.syncDirectoryNow(parentOf(at) || '/');
+    for (let at = path; at !== ''; at = parentDirectoryOf(at))
+      port.syncDirectoryNow(parentDirectoryOf(at) || '/');
   }
   cluster.monitor.partitions.inherit();
 }
@@ -50,16 +55,16 @@ export async function cutPowerDuringFirstStart(world: World, cluster: SwarmClust
 }
 
 /** Lets any throttled reassignment in an earlier release's saved data finish, by removing its throttle. */
-export async function finishRecordedMoves(swarm: SwarmContext): Promise<void> {
+export async function finishOldReleaseReassignments(swarm: SwarmContext): Promise<void> {
   const stopLifting = keepRemovingThrottles(swarm);
   await swarm.cluster.untilFullyHealthy();
   await stopLifting();
 }
 
 /** Rejects unless the cluster returns the recorded records and offsets. */
-export async function checkRecording(
+export async function checkOldReleaseDataReadable(
   { world, client }: SwarmContext,
-  recording: Recording,
+  recording: OldReleaseRecording,
 ): Promise<void> {
   const missing = new Map(recording.records.map((record) => [placeOf(record), record.value]));
   const topics = [...new Set(recording.records.map(({ topic }) => topic))];
@@ -79,5 +84,5 @@ export async function checkRecording(
     throw new Error(`upgrade: the group ${GROUP} has other offsets now: ${found.join(', ')}`);
 }
 
-const placeOf = ({ topic, partition, offset }: RecordedCluster): string =>
+const placeOf = ({ topic, partition, offset }: OldReleaseClusterData): string =>
   `${topic}-${partition}@${offset}`;

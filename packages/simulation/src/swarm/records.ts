@@ -1,16 +1,16 @@
 /** Writes and reads the plan's topics with the SDK, with Kafka clients and with raw gRPC calls, and checks them. */
 import { partitionName } from '@relevo/base/ids';
-import { compareReplicas, logBatches } from '../checkers/replica-checker.ts';
+import { compareReplicas, tieredAndLocalBatches } from '../checkers/replica-checker.ts';
 import { failOnAnomalies } from '../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { checkTopicCleanup } from '../workloads/check-tidy.ts';
-import { PlainReader } from '../workloads/plain-reader.ts';
+import { ConsumeRpcReader } from '../workloads/plain-reader.ts';
 import { TopicsWorkload } from '../workloads/topics.ts';
 import type { PartitionRange, Topic } from '../workloads/topics.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import type { FinishWorkload } from './workloads.ts';
 
-export function topicsOf({
+export function createTopicsWorkload({
   world,
   plan,
   cluster,
@@ -43,7 +43,7 @@ export async function startRecordWorkload(swarm: SwarmContext): Promise<FinishWo
     await topics.create({ ...topic, replicationFactor: Math.min(plan.brokers, replicationFactor) });
   await topics.start();
   const plain = plan.workloads.includes('plain')
-    ? new PlainReader({
+    ? new ConsumeRpcReader({
         world,
         addresses: cluster.bootstrap,
         topics: () => topics.live,
@@ -67,7 +67,7 @@ export async function startRecordWorkload(swarm: SwarmContext): Promise<FinishWo
       .map((id) => cluster.replica(id));
     const isLogged = (id: number, directory: string): boolean =>
       cluster.damage.corruptedNodes.has(id) &&
-      cluster.monitor.lines.kept.has(`${hostOf(id)} ${directory}`);
+      cluster.monitor.lines.kept.has(`${simulatedBrokerHost(id)} ${directory}`);
     for (const { id: topicId, deletion } of cluster.image.hiddenTopics.values()) {
       if (!topics.deletedIds.has(topicId)) continue;
       await client.admin.purgeTopic(deletion.name, { topicId }).catch((error: unknown) => {
@@ -94,7 +94,9 @@ function differences(
   const name = partitionName(stored, partition);
   const replicas = cluster.intactReplicas(name);
   // Replicas apply retention at different times, so compare from the highest log start offset.
-  const starts = replicas.map((replica) => logBatches(replica, name)[0]?.baseOffset ?? end);
+  const starts = replicas.map(
+    (replica) => tieredAndLocalBatches(replica, name)[0]?.baseOffset ?? end,
+  );
   const from = topic.isTrimmed ? Math.max(start, ...starts) : 0;
   return compareReplicas(replicas, stored, partition, end, from).map((text) => `P1: ${text}`);
 }

@@ -1,11 +1,14 @@
 /** The workload `security`: users write, read and work on one topic, while an operator revokes and grants their access. */
 import { defined } from '@relevo/base/assert';
-import { RevocationChecker } from '../checkers/revocations.ts';
+import { AccessRevocationChecker } from '../checkers/revocations.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
 import { SecurityOperator } from '../workloads/security/operator.ts';
-import { GUARDED_RESOURCE as topic, STALE_MS } from '../workloads/security/secure-listeners.ts';
-import { PERMISSIONS_BY_ACCESS, runClients } from '../workloads/security/user-clients.ts';
+import {
+  ACL_GUARDED_RESOURCE_NAME as topic,
+  AUTH_STALENESS_MS,
+} from '../workloads/security/secure-listeners.ts';
+import { PERMISSIONS_BY_ACCESS, runClientsAsUser } from '../workloads/security/user-clients.ts';
 import type { AccessKind } from '../workloads/security/user-clients.ts';
 import { bootActor, createWorkloadContext } from '../workloads/workload-context.ts';
 import type { SwarmContext } from './steps/step-context.ts';
@@ -17,7 +20,7 @@ const SLACK_MS = 300;
 export async function startSecurityWorkload(swarm: SwarmContext): Promise<() => Promise<void>> {
   const { world, cluster, client } = swarm;
   const prng = world.prng.split('security');
-  const model = new RevocationChecker(STALE_MS + SLACK_MS);
+  const model = new AccessRevocationChecker(AUTH_STALENESS_MS + SLACK_MS);
   cluster.monitor.imageListeners.add((id, image) => model.applied(id, image, world.nowMs));
   const stamp = (): number =>
     model.effective(
@@ -48,10 +51,10 @@ export async function startSecurityWorkload(swarm: SwarmContext): Promise<() => 
     };
     bootActor(
       { stage: createWorkloadContext(world, cluster.bootstrap), name: username, prng },
-      (actor) => runClients({ ...actor, account, stamp, onServed }),
+      (actor) => runClientsAsUser({ ...actor, account, stamp, onServed }),
     );
     while (!isOver && operator.passwords.get(username) === account.password) await world.sleep(50);
-    if (!isOver) await world.sleep(prng.pick([300, 2 * STALE_MS]));
+    if (!isOver) await world.sleep(prng.pick([300, 2 * AUTH_STALENESS_MS]));
     await world.process(username).kill({ unsynced: 'keep' });
   };
   const producer = client.producer({ deliveryTimeoutMs: 2 * LIVENESS_TIMEOUT_MS });

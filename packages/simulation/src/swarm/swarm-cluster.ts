@@ -1,19 +1,29 @@
 /** The cluster of a randomized run. Like a process supervisor, it restarts nodes that exit. */
 import { messageOf } from '@relevo/base/errors';
-import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  TRANSACTIONS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import { StartError } from '@relevo/node/start-error';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { RackChecker } from '../checkers/rack-checker.ts';
-import { CheckedCluster } from '../cluster/checked-cluster.ts';
+import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
 import { CLUSTER_SECRET } from '../cluster/simulated-cluster.ts';
-import { simulatedDoor } from '../workloads/http/simulated-door.ts';
+import { simulatedHttpServer } from '../workloads/http/simulated-door.ts';
 import { MQTT_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
-import { secureSettings } from '../workloads/security/secure-listeners.ts';
-import { drawShortSettings } from '../workloads/workload-context.ts';
-import { HEALTHY_STORE, SimulatedStore } from '../world/simulated-store.ts';
+import { secureListenerSettings } from '../workloads/security/secure-listeners.ts';
+import { drawFastBrokerSettings } from '../workloads/workload-context.ts';
+import { NO_OBJECT_STORE_FAULTS, SimulatedObjectStore } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
-import { MIN_RACKS, RACKS, isDecommission, isVoterChange, rackOf } from './swarm-plan.ts';
+import {
+  LOWEST_MIN_INSYNC_RACKS,
+  RACKS,
+  isDecommission,
+  isVoterChange,
+  rackOf,
+} from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 
 const RESTART_MS = 300;
@@ -29,7 +39,7 @@ const RECORDED_SETTINGS = {
 /** Matches the partitions whose batches are copied for the final checks: all but those with these prefixes. */
 const RECORDED = /^(?!topic-|lossy|prices|events|again|signed|quiet|copy-)/;
 
-export class SwarmCluster extends CheckedCluster {
+export class SwarmCluster extends InvariantCheckedCluster {
   /** Where clients connect first. */
   readonly bootstrap: readonly string[];
   /** The id of an extra broker, which stays off until an admin operation adds it to the cluster. */
@@ -64,13 +74,13 @@ export class SwarmCluster extends CheckedCluster {
       ...(site !== undefined && { name: site }),
       brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),
       voters: ids.slice(-plan.voters),
-      store: plan.workloads.includes('archive') ? new SimulatedStore(world) : undefined,
+      store: plan.workloads.includes('archive') ? new SimulatedObjectStore(world) : undefined,
       secrets: () => [CLUSTER_SECRET],
       addressChanges: plan.addresses,
       snapshotEntries: plan.snapshotEntries,
       startOptions: (id) => (this.outdated.has(id) ? { features: OLD_FEATURES } : {}),
       components: (_id, _ports, parts) =>
-        plan.workloads.includes('http') ? [simulatedDoor(parts)] : [],
+        plan.workloads.includes('http') ? [simulatedHttpServer(parts)] : [],
       isRecorded: (partition) => hasRecorder && RECORDED.test(partition),
       onEnded: (id, reason) =>
         void (reason instanceof StartError && reason.kind === 'decommissioned'
@@ -80,7 +90,7 @@ export class SwarmCluster extends CheckedCluster {
     this.#plan = plan;
     if (plan.isDistant === true) world.roundTripMs = 2 * (plan.rackDistanceMs ?? 0);
     this.#settings = {
-      ...drawShortSettings(world),
+      ...drawFastBrokerSettings(world),
       ...QUEUE_SETTINGS,
       ...(plan.workloads.includes('mqtt') && MQTT_SETTINGS),
       'balancer.mode': 'suggest',
@@ -95,14 +105,14 @@ export class SwarmCluster extends CheckedCluster {
     this.absent.add(this.spareBroker).add(this.spareVoter);
     if (plan.rackDistanceMs !== undefined) {
       world.readerRacks = RACKS;
-      this.#racks = new RackChecker(this, { minRacks: MIN_RACKS, rackOf });
+      this.#racks = new RackChecker(this, { minRacks: LOWEST_MIN_INSYNC_RACKS, rackOf });
       for (const from of this.ids)
         for (const to of this.ids.filter((id) => rackOf(id) !== rackOf(from)))
           world.network.setDistance(this.hostOf(from), this.hostOf(to), plan.rackDistanceMs);
     }
     if (this.store === undefined) return;
     this.store.faults = {
-      ...HEALTHY_STORE,
+      ...NO_OBJECT_STORE_FAULTS,
       latencyMs: world.prng.split('latency').pick([1, 3, 10]),
     };
     this.archive = new ArchiveChecker(world, this.store);
@@ -159,7 +169,7 @@ export class SwarmCluster extends CheckedCluster {
   untilFeatures(): Promise<void> {
     const wanted = TRANSACTIONS_LEVEL - (this.outdated.size > 0 ? 1 : 0);
     return this.until(() =>
-      levelOf(this.image.features, METADATA_VERSION) < wanted
+      finalizedFeatureLevel(this.image.features, METADATA_VERSION) < wanted
         ? [`${METADATA_VERSION} is below ${wanted}`]
         : this.healthProblems(),
     );
@@ -176,7 +186,7 @@ export class SwarmCluster extends CheckedCluster {
     return {
       ...this.#settings,
       ...(this.#racks && { 'broker.rack': rackOf(id) }),
-      ...(this.#plan.workloads.includes('security') && secureSettings(id)),
+      ...(this.#plan.workloads.includes('security') && secureListenerSettings(id)),
       ...(isOnlyVoter && { 'process.roles': 'controller' }),
       ...(isHeir && { 'process.roles': 'broker,controller' }),
     };

@@ -3,9 +3,9 @@
  * `workloads`, `steps` or `settings` is removed, so a failing plan can be reduced.
  */
 import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
-import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
-import type { AddressChanges } from '../world/simulated-addresses.ts';
-import type { LinkProfile } from '../world/simulated-connection.ts';
+import type { ClientLoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
+import type { DnsAddressChanges } from '../world/simulated-addresses.ts';
+import type { NetworkLinkProfile } from '../world/simulated-connection.ts';
 import type { DiskLatency } from '../world/simulated-disk.ts';
 
 export const PROCESS_FAULTS = [
@@ -59,7 +59,7 @@ export const ADMIN_OPERATIONS = [
 /** The admin operations that change the quorum's voters. */
 export const VOTER_CHANGES = ['addVoter', 'removeVoter'] as const;
 /** The admin operations that reassign partitions. */
-export const MOVE_STEPS = [
+export const PARTITION_MOVE_STEPS = [
   'move',
   'redirectMove',
   'cancelMove',
@@ -70,7 +70,7 @@ export const BALANCER_STEPS = ['rebalance', 'decommission', 'decommissionDead'] 
 /** Only plans with `rackDistanceMs` have these steps. */
 export const RACK_STEPS = ['cutRack', 'loseRack', 'alterRackSettings'] as const;
 /** The moments that a fault can wait for. */
-export const TRIGGERS = [
+export const SWARM_FAULT_TRIGGERS = [
   'truncation',
   'snapshot',
   'snapshotInstall',
@@ -116,48 +116,48 @@ export type DiskFault =
   | 'damagedRestart'
   | 'quietDamage'
   | 'failingOpens';
-export type StoreFault = (typeof STORE_FAULTS)[number];
+export type ObjectStoreFault = (typeof STORE_FAULTS)[number];
 export type AdminOperation = (typeof ADMIN_OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
-export type MoveStep = (typeof MOVE_STEPS)[number];
+export type MoveStep = (typeof PARTITION_MOVE_STEPS)[number];
 export type BalancerStep = (typeof BALANCER_STEPS)[number];
 export type RackStep = (typeof RACK_STEPS)[number];
-export type StepKind =
+export type SwarmStepKind =
   | RackStep
   | ProcessFault
   | NetworkFault
   | DiskFault
-  | StoreFault
+  | ObjectStoreFault
   | AdminOperation
   | VoterChange
   | MoveStep
   | BalancerStep
   | 'uncleanElection';
-export type Trigger = (typeof TRIGGERS)[number];
+export type SwarmFaultTrigger = (typeof SWARM_FAULT_TRIGGERS)[number];
 export type WorkloadName = (typeof WORKLOADS)[number];
 
 /** A fault or an admin operation. Steps may overlap. */
 export interface SwarmStep {
-  readonly kind: StepKind;
+  readonly kind: SwarmStepKind;
   /** When the step begins, counted from the start of the workloads. */
   readonly atMs: number;
   readonly lastsMs: number;
   /** The node to hit: an id modulo the node count, a random partition's leader, or the active controller. */
   readonly node: number | 'leader' | 'controller';
   /** An event, such as an election, that the fault waits for from `atMs` on. It then hits the node concerned. */
-  readonly trigger?: Trigger;
+  readonly trigger?: SwarmFaultTrigger;
   /** The seed for the random choices within this fault or operation. */
   readonly seed: number;
   /** In runs with two mirrored clusters: the switchover or failover that the fault disturbs, and when and where. */
   readonly during?: {
     readonly round: number;
-    readonly phase: RoundPhase;
+    readonly phase: FailoverRoundPhase;
     readonly place: 'old site' | 'new site' | 'link';
   };
 }
 
 /** The phases of a standby cluster's takeover: normal load, the handover, and the old cluster rejoining as a mirror. */
-export type RoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
+export type FailoverRoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
 
 /** One takeover by the standby cluster. A `switch` is planned, and a `drill` is a trial failover that is undone. */
 export interface FailoverRound {
@@ -179,7 +179,7 @@ export interface SiteLoss {
   readonly atMs: number;
 }
 
-export const APPLICATIONS = [
+export const SITE_APPLICATION_NAMES = [
   'schemas',
   'transactions',
   'table',
@@ -188,12 +188,12 @@ export const APPLICATIONS = [
   'queue',
   'residents',
 ] as const;
-export type Application = (typeof APPLICATIONS)[number];
+export type SiteApplicationName = (typeof SITE_APPLICATION_NAMES)[number];
 
-export interface SitesPlan {
+export interface TwoSiteFailoverPlan {
   /** The one-way network delay between the two clusters. */
   readonly distanceMs: number;
-  readonly applications: readonly Application[];
+  readonly applications: readonly SiteApplicationName[];
   readonly rounds: readonly FailoverRound[];
   readonly losses: readonly SiteLoss[];
 }
@@ -208,7 +208,7 @@ export interface ClusterLayout {
 export interface SwarmPlan extends ClusterLayout {
   /** The workloads run at least this long, and until all steps have ended. */
   readonly durationMs: number;
-  readonly network: LinkProfile;
+  readonly network: NetworkLinkProfile;
   readonly diskLatency: DiskLatency;
   readonly clockDrift: number;
   /** How far a clock fault moves a node's wall clock. */
@@ -217,7 +217,7 @@ export interface SwarmPlan extends ClusterLayout {
   /** The broker settings that all nodes get. */
   readonly settings: Readonly<Record<string, string>>;
   /** What the workloads `sdk` and `kafka` write to `topics`. */
-  readonly load: LoadPlan;
+  readonly load: ClientLoadPlan;
   readonly topics: readonly TopicPlan[];
   /** The workloads to run. A plan has at most one of `transactions`, `queues` and `mqtt`, unless it has `http`. */
   readonly workloads: readonly WorkloadName[];
@@ -235,15 +235,15 @@ export interface SwarmPlan extends ClusterLayout {
   /** Whether the timeouts of nodes and workloads grow with `rackDistanceMs`. Default: false. */
   readonly isDistant?: boolean;
   /** How the addresses of the nodes change at restarts. Default: they stay. */
-  readonly addresses?: AddressChanges;
+  readonly addresses?: DnsAddressChanges;
   /** There are two clusters of this layout, and one mirrors the other. Default: there is one. */
-  readonly sites?: SitesPlan;
+  readonly sites?: TwoSiteFailoverPlan;
 }
 
 export const RACKS: readonly string[] = ['rack-0', 'rack-1', 'rack-2'];
 export const rackOf = (id: number): string => `rack-${id % RACKS.length}`;
 /** The lowest `min.insync.racks` that any topic has in a run with racks. */
-export const MIN_RACKS = 2;
+export const LOWEST_MIN_INSYNC_RACKS = 2;
 
 /** The cluster layouts that plans are drawn from, smallest first. */
 export const CLUSTER_LAYOUTS: readonly ClusterLayout[] = [
@@ -259,26 +259,26 @@ export const CLUSTER_LAYOUTS: readonly ClusterLayout[] = [
 /** A cluster with five voters, which keeps its quorum when two nodes are damaged. */
 export const FIVE_NODE_LAYOUT: ClusterLayout = { nodes: 5, brokers: 5, voters: 5 };
 /** The layout for upgrade runs, in which nodes 1 to 3 get the recorded data directories. */
-export const RECORDED_LAYOUT: ClusterLayout = { nodes: 4, brokers: 4, voters: 3 };
+export const OLD_RELEASE_CLUSTER_LAYOUT: ClusterLayout = { nodes: 4, brokers: 4, voters: 3 };
 
-export const isDamage = (kind: StepKind): boolean =>
+export const isDataDamageStep = (kind: SwarmStepKind): boolean =>
   kind === 'damagedRestart' ||
   kind === 'quietDamage' ||
   kind === 'loseRack' ||
   kind === 'decommissionDead' ||
   DAMAGE_FAULTS.some((each) => each === kind);
 
-export const isDecommission = (kind: StepKind): boolean =>
+export const isDecommission = (kind: SwarmStepKind): boolean =>
   kind === 'decommission' || kind === 'decommissionDead';
 
-export const isVoterChange = (kind: StepKind): boolean =>
+export const isVoterChange = (kind: SwarmStepKind): boolean =>
   VOTER_CHANGES.some((each) => each === kind);
 
-export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
+export const swarmStepCategory = (kind: SwarmStepKind): 'admin' | 'fault' =>
   [
     ...ADMIN_OPERATIONS,
     ...VOTER_CHANGES,
-    ...MOVE_STEPS,
+    ...PARTITION_MOVE_STEPS,
     ...BALANCER_STEPS,
     'alterRackSettings',
   ].some((each) => each === kind)
@@ -286,23 +286,23 @@ export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
     : 'fault';
 
 /** The same plan on fewer nodes, smallest first. */
-export const smallerClusters = (plan: SwarmPlan): SwarmPlan[] =>
+export const plansWithFewerNodes = (plan: SwarmPlan): SwarmPlan[] =>
   CLUSTER_LAYOUTS.filter(
     ({ nodes }) =>
       nodes < plan.nodes && plan.recording === undefined && plan.damagedMax === undefined,
   ).map((layout) => ({ ...plan, ...layout }));
 
-export const describeLayout = ({ nodes, brokers, voters }: ClusterLayout): string =>
+export const describeClusterLayout = ({ nodes, brokers, voters }: ClusterLayout): string =>
   `${nodes} nodes (${brokers} brokers, ${voters} voters)`;
 
-export const describePlan = (plan: SwarmPlan): string[] => [
-  `${describeLayout(plan)}, ${plan.durationMs} ms, workloads: ${plan.workloads.join(', ') || 'none'}`,
+export const describeSwarmPlan = (plan: SwarmPlan): string[] => [
+  `${describeClusterLayout(plan)}, ${plan.durationMs} ms, workloads: ${plan.workloads.join(', ') || 'none'}`,
   ...plan.topics.map((topic) => `topic ${JSON.stringify(topic)}`),
   ...(plan.addresses ? [`addresses ${JSON.stringify(plan.addresses)}`] : []),
   ...(plan.sites ? [`sites ${JSON.stringify(plan.sites)}`] : []),
   ...plan.steps.map(({ kind, atMs, lastsMs, node, trigger, during }) => {
     const phase = during ? `round ${during.round}, ${during.phase}, ${during.place}, ` : '';
     const where = trigger === undefined ? `node: ${node}` : `at the next ${trigger}`;
-    return `${phase}at ${atMs} ms: ${kind}${categoryOf(kind) === 'admin' ? '' : ` for ${lastsMs} ms, ${where}`}`;
+    return `${phase}at ${atMs} ms: ${kind}${swarmStepCategory(kind) === 'admin' ? '' : ` for ${lastsMs} ms, ${where}`}`;
   }),
 ];

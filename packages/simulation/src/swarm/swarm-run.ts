@@ -1,45 +1,45 @@
 /** Executes one random test plan: starts its cluster and workloads, injects its faults, and runs the final checks. */
 import { defined } from '@relevo/base/assert';
 import { leftoverReplicaLogs } from '../checkers/move-checker.ts';
-import { countQuiescence } from '../checkers/quiet-checker.ts';
+import { countIdleReplicaEvents } from '../checkers/quiet-checker.ts';
 import { simulate } from '../cluster/run.ts';
-import type { RunOptions, Scenario } from '../cluster/run.ts';
+import type { SimulationRunOptions, Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { connectClient } from '../workloads/workload.ts';
 import { ArchiveWorkload } from './archive.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
-import { profileNamed } from './profiles.ts';
-import type { Recording } from './recording-format.ts';
+import { swarmProfileNamed } from './profiles.ts';
+import type { OldReleaseRecording } from './recording-format.ts';
 import {
-  checkRecording,
+  checkOldReleaseDataReadable,
   cutPowerDuringFirstStart,
-  finishRecordedMoves,
-  unpackRecording,
+  finishOldReleaseReassignments,
+  unpackOldReleaseData,
 } from './recording.ts';
-import { startRecordWorkload, topicsOf } from './records.ts';
-import { sitesRun } from './sites/sites-run.ts';
+import { startRecordWorkload, createTopicsWorkload } from './records.ts';
+import { runTwoSiteSimulation } from './sites/sites-run.ts';
 import { NetworkCuts } from './steps/cuts.ts';
-import { TriggerEvents } from './steps/trigger-events.ts';
-import { runSteps } from './steps/run-steps.ts';
+import { FaultTriggerEvents } from './steps/trigger-events.ts';
+import { runSwarmSteps } from './steps/run-steps.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import { SwarmCluster } from './swarm-cluster.ts';
-import { describeLayout } from './swarm-plan.ts';
+import { describeClusterLayout } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 import { WORKLOAD_STARTERS } from './workloads.ts';
 
 /** A new log lives only in the broker's shared journal at first. It gets its own files within this time. */
 const YOUNG_MS = 2_200;
 
-export interface SwarmOptions extends RunOptions {
+export interface SwarmOptions extends SimulationRunOptions {
   /** Replaces the plan drawn from the seed. */
   readonly swarmPlan?: SwarmPlan | undefined;
   /** Loads the data directories of earlier versions, for the profile `upgrades`. */
-  readonly recordings?: (() => readonly Recording[]) | undefined;
+  readonly recordings?: (() => readonly OldReleaseRecording[]) | undefined;
 }
 
-export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
-  const plan = options.swarmPlan ?? drawSwarmPlan(seed, profileNamed(options.profile));
+export const swarmScenario: Scenario<SwarmOptions> = (seed, options = {}) => {
+  const plan = options.swarmPlan ?? drawSwarmPlan(seed, swarmProfileNamed(options.profile));
   const recording = recordingOf(plan, options);
   const worldOptions = {
     seed,
@@ -49,12 +49,12 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
     clockDrift: plan.clockDrift,
     limitMs: plan.durationMs + 5 * LIVENESS_TIMEOUT_MS,
   };
-  if (plan.sites !== undefined) return sitesRun(worldOptions, plan, plan.sites);
+  if (plan.sites !== undefined) return runTwoSiteSimulation(worldOptions, plan, plan.sites);
   return simulate(worldOptions, async (world) => {
     for (const name of EXPECTED_COVERAGE) world.count(name, 0);
     const cluster = new SwarmCluster(world, plan);
-    const moments = new TriggerEvents(world, cluster);
-    if (recording !== undefined) unpackRecording(world, recording, cluster);
+    const moments = new FaultTriggerEvents(world, cluster);
+    if (recording !== undefined) unpackOldReleaseData(world, recording, cluster);
     cluster.bootAll();
     if (recording === undefined) await cluster.untilFullyHealthy();
     else await cutPowerDuringFirstStart(world, cluster);
@@ -62,14 +62,14 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
     const parts = { world, plan, cluster, client };
     const swarm: SwarmContext = {
       ...parts,
-      topics: topicsOf(parts),
+      topics: createTopicsWorkload(parts),
       cuts: new NetworkCuts(world),
       clientFaults: [],
       claimed: new Set(),
     };
-    if (recording !== undefined) await finishRecordedMoves(swarm);
+    if (recording !== undefined) await finishOldReleaseReassignments(swarm);
     await run(swarm, moments);
-    if (recording !== undefined) await checkRecording(swarm, recording);
+    if (recording !== undefined) await checkOldReleaseDataReadable(swarm, recording);
     if (plan.isInspected !== true) return;
     await world.within('the client is closed', LIVENESS_TIMEOUT_MS, client.close());
     await cluster.stopAll();
@@ -79,19 +79,19 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
 function recordingOf(
   { recording }: SwarmPlan,
   { recordings }: SwarmOptions,
-): Recording | undefined {
+): OldReleaseRecording | undefined {
   if (recording === undefined) return undefined;
   const all = recordings?.() ?? [];
   return defined(all[recording % all.length], 'the option `recordings` of this plan');
 }
 
-async function run(swarm: SwarmContext, moments: TriggerEvents): Promise<void> {
+async function run(swarm: SwarmContext, moments: FaultTriggerEvents): Promise<void> {
   const { world, plan, cluster } = swarm;
-  world.count(`cluster: ${describeLayout(plan)}`);
+  world.count(`cluster: ${describeClusterLayout(plan)}`);
   for (const { replicationFactor } of plan.topics)
     world.count(`replication factor: ${replicationFactor}`);
   await cluster.untilFeatures();
-  if ('replica.quiet.ms' in plan.settings) void countQuiescence(cluster);
+  if ('replica.quiet.ms' in plan.settings) void countIdleReplicaEvents(cluster);
   const finishes = [await startRecordWorkload(swarm)];
   for (const name of plan.workloads) {
     world.count(`workload: ${name}`);
@@ -101,7 +101,7 @@ async function run(swarm: SwarmContext, moments: TriggerEvents): Promise<void> {
   const archive = cluster.archive && new ArchiveWorkload(swarm, cluster.archive);
   if (plan.isSettled === true) await world.sleep(YOUNG_MS);
   world.note('phase', 'scenario', 'the steps begin');
-  await runSteps(swarm, moments);
+  await runSwarmSteps(swarm, moments);
   // The final checks of MQTT and backups need the new version, so upgrade any remaining old nodes.
   if (plan.workloads.includes('mqtt') || archive !== undefined) await cluster.finishUpgrade();
   await cluster.untilFeatures();

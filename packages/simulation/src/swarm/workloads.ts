@@ -2,7 +2,7 @@
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { COMPACTED_PARTITION, CompactionWorkload } from '../workloads/compacted-keys.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
-import { workOverHttp } from '../workloads/http/http-clients.ts';
+import { runHttpQueueWorker } from '../workloads/http/http-clients.ts';
 import { startHttpWorkload } from '../workloads/http/http-workload.ts';
 import { startMqttWorkload } from '../workloads/mqtt/mqtt-workload.ts';
 import { startIntruder } from '../workloads/outsider.ts';
@@ -155,7 +155,7 @@ export const WORKLOAD_STARTERS: Readonly<
       prng: world.prng.split('queues'),
       brokers: cluster.bootstrap,
       hasRetention: false,
-      moreWorkers: plan.workloads.includes('http') ? { http: workOverHttp } : {},
+      moreWorkers: plan.workloads.includes('http') ? { http: runHttpQueueWorker } : {},
       clockJumpMs: plan.steps.some(({ kind }) => kind === 'clockJump') ? plan.clockJumpMs : 0,
     });
     await workload.start();

@@ -36,7 +36,7 @@ export const TRANSITION_LOG_MESSAGES: readonly string[] = [
 ];
 
 /** Counts how often each error code and each logged state change occurs in one run. */
-export class RunCoverage {
+export class SimulationRunCoverage {
   readonly #counts = new Map<string, number>([
     ...Object.keys(ERRORS)
       .filter((code) => code !== 'NONE')
@@ -72,7 +72,7 @@ export class RunCoverage {
 }
 
 /** Sums the coverage counters of many runs. A counter at 0 marks a case that is possible but was never reached. */
-export class Coverage {
+export class SimulationCoverageTotals {
   readonly #all = new Map<string, { runs: number; times: number }>();
 
   add(counts: Readonly<Record<string, number>>): void {

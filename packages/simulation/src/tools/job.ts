@@ -1,16 +1,16 @@
 /** One run of one seed. Jobs and outcomes are plain data, so that worker processes can run them. */
 import { messageOf } from '@relevo/base/errors';
-import type { RunStats } from '../cluster/run.ts';
+import type { SimulationRunStats } from '../cluster/run.ts';
 import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioName } from '../scenarios.ts';
 import type { SwarmOptions } from '../swarm/swarm-run.ts';
-import { withObserver } from '../world/observer.ts';
-import type { RunObserver } from '../world/observer.ts';
+import { withSimulationObserver } from '../world/observer.ts';
+import type { SimulationObserver } from '../world/observer.ts';
 import { SimulationFailure } from '../world/world.ts';
 import type { LogLine } from '../world/world.ts';
-import { RunCoverage } from './coverage.ts';
-import { plannerOf } from './planners.ts';
-import { Transcript } from './transcript.ts';
+import { SimulationRunCoverage } from './coverage.ts';
+import { scenarioPlannerOf } from './planners.ts';
+import { SimulationTranscript } from './transcript.ts';
 
 export interface SimulationJob {
   readonly scenario: ScenarioName;
@@ -28,34 +28,34 @@ export interface SimulationJob {
 
 /** The result of one job. It has either `figures` or a `failure`. */
 export interface SimulationOutcome {
-  readonly figures?: RunStats;
+  readonly figures?: SimulationRunStats;
   readonly failure?: { readonly message: string; readonly stack: string };
   readonly transcript: readonly string[];
   readonly cpuMs: number;
 }
 
-export type RunJob = (job: SimulationJob) => Promise<SimulationOutcome>;
+export type SimulationJobRunner = (job: SimulationJob) => Promise<SimulationOutcome>;
 
 /** Runs the job in this process. Never rejects. */
-export async function runJob(
+export async function runSimulationJob(
   job: SimulationJob,
   { recordings }: Pick<SwarmOptions, 'recordings'> = {},
 ): Promise<SimulationOutcome> {
   const { scenario, seed, profile, plan } = job;
-  const transcript = new Transcript(job.transcript === 'full');
-  const coverage = job.hasCoverage === true ? new RunCoverage() : undefined;
-  const observer: RunObserver = {
+  const transcript = new SimulationTranscript(job.transcript === 'full');
+  const coverage = job.hasCoverage === true ? new SimulationRunCoverage() : undefined;
+  const observer: SimulationObserver = {
     note: (timeMs, kind, target, text) => transcript.add({ timeMs, kind, target, text }),
     received: (message) => coverage?.received(message),
   };
   const options = { profile, recordings, onLog: (line: LogLine) => coverage?.logged(line) };
-  const run = (): Promise<RunStats> =>
+  const run = (): Promise<SimulationRunStats> =>
     plan === undefined
       ? SCENARIOS[scenario](seed, options)
-      : plannerOf(scenario).run(seed, plan, options);
+      : scenarioPlannerOf(scenario).run(seed, plan, options);
   const before = cpuMs();
   try {
-    const figures = await withObserver(observer, run);
+    const figures = await withSimulationObserver(observer, run);
     return {
       figures: { ...figures, coverage: { ...figures.coverage, ...coverage?.counts() } },
       transcript: job.transcript === undefined ? [] : transcript.lines(),
@@ -78,20 +78,23 @@ export async function runJob(
 }
 
 /** The outcome of a run that failed outside the simulated world. */
-export const failedOutcome = (message: string): SimulationOutcome => ({
+export const failedSimulationOutcome = (message: string): SimulationOutcome => ({
   failure: { message, stack: '' },
   transcript: [],
   cpuMs: 0,
 });
 
 /** Runs the job twice. Returns the first outcome, or a failure if the second one differs. */
-export async function runTwice(job: SimulationJob, run: RunJob): Promise<SimulationOutcome> {
+export async function runTwiceToCheckDeterminism(
+  job: SimulationJob,
+  run: SimulationJobRunner,
+): Promise<SimulationOutcome> {
   const first = await run(job);
   const [one, other] = [first, await run(job)].map(
     ({ figures, failure }) => figures?.fingerprint ?? failure?.message,
   );
   if (one === other) return first;
-  return failedOutcome(
+  return failedSimulationOutcome(
     `two runs of the same seed differ: ${one} and ${other}; something bypasses the ports, ` +
       'or keeps state between runs',
   );

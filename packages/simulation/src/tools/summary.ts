@@ -2,7 +2,7 @@
 import type { SimulationOutcome } from './job.ts';
 
 /** The totals of a set of simulation runs, as the option `--json` writes them. */
-export interface Summary {
+export interface SimulationRunsSummary {
   readonly seeds: number;
   readonly failedSeeds: number;
   readonly repeatedSeeds: number;
@@ -24,7 +24,7 @@ export interface Summary {
   readonly eventsPerCpuSecond: number;
 }
 
-export class Totals {
+export class SimulationRunTotals {
   readonly #sums = {
     seeds: 0,
     failedSeeds: 0,
@@ -69,7 +69,7 @@ export class Totals {
     );
   }
 
-  summary(realSeconds: number): Summary {
+  summary(realSeconds: number): SimulationRunsSummary {
     const { seeds, events, virtualSeconds, cpuSeconds } = this.#sums;
     return {
       ...this.#sums,

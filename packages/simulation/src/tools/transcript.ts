@@ -15,7 +15,7 @@ interface Line {
 const LINES_MAX = 100_000;
 const TEXT_CHARACTERS_MAX = 220;
 
-export class Transcript {
+export class SimulationTranscript {
   readonly #isFull: boolean;
   readonly #lines: Line[] = [];
   readonly #acks = new Map<string, { last: Line; count: number }>();

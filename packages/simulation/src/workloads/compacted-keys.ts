@@ -5,7 +5,7 @@ import type { Producer, Relevo } from '@relevo/client';
 import { decompressRecords } from '@relevo/record/records';
 import type { Prng } from '../world/prng.ts';
 import { storedBatches } from '../checkers/replica-checker.ts';
-import { hostOf } from '../cluster/simulated-cluster.ts';
+import { simulatedBrokerHost } from '../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import { readUntil } from './rig.ts';
@@ -126,7 +126,7 @@ export class CompactionWorkload {
   }
 
   async checkReplica(replica: ReplicaOnDisk, upTo: number): Promise<void> {
-    const host = hostOf(replica.broker);
+    const host = simulatedBrokerHost(replica.broker);
     await this.#world.until(
       `${host} has all records`,
       () => this.#endOn(replica) >= upTo,

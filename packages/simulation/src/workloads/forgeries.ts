@@ -2,7 +2,7 @@
  * Forged messages to the cluster's internal services, drawn from a seed. No real node would send
  * them.
  */
-import type { Method, MethodKind } from '@relevo/base/ports';
+import type { Method, RpcMethodKind } from '@relevo/base/ports';
 import { rawMethod } from '@relevo/node/security/peer-auth-routes';
 import { DeleteTopicRequestCodec, deleteTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
@@ -24,7 +24,7 @@ import {
   followerPosition,
 } from '@relevo/rpc/gen/cluster/replication';
 import type { Prng } from '../world/prng.ts';
-import { TOPIC } from './workload.ts';
+import { DEFAULT_WORKLOAD_TOPIC } from './workload.ts';
 
 /** A call: the method and the messages sent, in order. */
 export interface ForgedCall {
@@ -138,7 +138,7 @@ export class CallForger {
   }
 
   #admin(): ForgedCall {
-    const request = deleteTopicRequest({ name: TOPIC });
+    const request = deleteTopicRequest({ name: DEFAULT_WORKLOAD_TOPIC });
     const { path } = ControllerAdminService.deleteTopic;
     return forgery('unary', path, DeleteTopicRequestCodec.encode(request));
   }
@@ -249,7 +249,7 @@ export class CallForger {
   }
 }
 
-const forgery = (kind: MethodKind, path: string, ...bodies: Uint8Array[]): ForgedCall => ({
+const forgery = (kind: RpcMethodKind, path: string, ...bodies: Uint8Array[]): ForgedCall => ({
   method: rawMethod(path, kind),
   bodies,
 });

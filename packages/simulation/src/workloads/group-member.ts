@@ -25,7 +25,7 @@ export interface GroupMemberOptions {
 }
 
 /** A simulated consumer group member, which uses either the SDK or the Kafka protocol. */
-export interface GroupInstance {
+export interface SimulatedGroupMember {
   readonly name: string;
   readonly process: SimulatedProcess;
   /** The partitions assigned to this member, or undefined while it is not in the group. */
@@ -41,7 +41,7 @@ const STYLES = ['run', 'loop', 'commits itself'] as const;
 
 const TEXT = { key: serializers.string, value: serializers.string };
 
-export class GroupMember implements GroupInstance {
+export class GroupMember implements SimulatedGroupMember {
   readonly name: string;
   readonly #world: World;
   readonly #options: GroupMemberOptions;

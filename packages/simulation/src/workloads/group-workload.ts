@@ -1,7 +1,7 @@
 /** Producers of numbered records, and a group that must process them all, in order by key. */
 import { GroupDeliveryChecker } from '../checkers/group-ledger.ts';
 import { GroupMember } from './group-member.ts';
-import type { GroupInstance, GroupMemberOptions } from './group-member.ts';
+import type { SimulatedGroupMember, GroupMemberOptions } from './group-member.ts';
 import { KafkaMember } from './kafka/kafka-member.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
@@ -21,7 +21,7 @@ interface GroupOptions extends Omit<GroupMemberOptions, 'ledger' | 'isStatic'> {
 
 export class GroupWorkload {
   readonly ledger: GroupDeliveryChecker;
-  readonly members: GroupInstance[] = [];
+  readonly members: SimulatedGroupMember[] = [];
   /** The number of records that the producers have had acknowledged. */
   sent = 0;
   readonly #world: World;

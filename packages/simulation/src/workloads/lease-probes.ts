@@ -1,14 +1,14 @@
 /** Checks that a replaced leader soon stops serving, even if it cannot reach a controller (invariant P9). */
 import { partitionName } from '@relevo/base/ids';
-import type { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { assertInRun } from '../cluster/run.ts';
+import type { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { repeatUntilStopped } from './rig.ts';
 
 const PROBE_EVERY_MS = 100;
 const ONE_BYTE = { leaderEpoch: -1, maxBytes: 1, atLeastOne: true };
 
 /** Keeps reading from replaced leaders, to check that they refuse. The returned function stops that. */
-export function probeLeases(cluster: CheckedCluster): () => Promise<void> {
+export function probeReplacedLeaderReads(cluster: InvariantCheckedCluster): () => Promise<void> {
   const { world } = cluster;
   const allowedMs = cluster.config(0)['broker.session.timeout.ms'] + PROBE_EVERY_MS;
   /** When each old leader was first seen still leading after its replacement, by partition and leader epoch. */
@@ -29,7 +29,7 @@ export function probeLeases(cluster: CheckedCluster): () => Promise<void> {
       if (world.nowMs - sinceMs < allowedMs) continue;
       world.count('checked: replaced leaders');
       const { kind } = await io.read(at, { ...ONE_BYTE, offset });
-      assertInRun(
+      assertInSimulation(
         kind === 'refused',
         `P9: broker ${id} serves ${key}, ${allowedMs} ms after it was replaced`,
       );

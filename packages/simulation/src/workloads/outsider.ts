@@ -6,7 +6,7 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
-import type { Method, MethodKind, Ports, Transport } from '@relevo/base/ports';
+import type { Method, RpcMethodKind, Ports, Transport } from '@relevo/base/ports';
 import { authenticatedPath, rawMethod } from '@relevo/node/security/peer-auth-routes';
 import { PeerAuth } from '@relevo/node/security/peer-auth';
 import { MemberHelloCodec, MemberProofCodec } from '@relevo/rpc/gen/cluster/membership';
@@ -210,7 +210,7 @@ class Intruder {
 
 const asStream = (
   method: Method<Uint8Array, Uint8Array>,
-): Method<Uint8Array, Uint8Array, 'bidi'> => ({ ...method, kind: 'bidi' satisfies MethodKind });
+): Method<Uint8Array, Uint8Array, 'bidi'> => ({ ...method, kind: 'bidi' satisfies RpcMethodKind });
 
 /** Whether a forged call was refused. A missing service, or a missing or broken connection, counts too. */
 function isRefusal(error: RpcError | undefined): boolean {

@@ -19,7 +19,7 @@ const CALL_WITHIN_MS = 60_000;
 /** How often to try to read a whole topic. An attempt can fail if retention deletes records while it reads. */
 const CALLS_MAX = 20;
 
-export interface PlainReaderOptions {
+export interface ConsumeRpcReaderOptions {
   readonly world: World;
   readonly addresses: readonly string[];
   readonly prng: Prng;
@@ -32,7 +32,7 @@ interface Call {
 }
 
 /** Calls `Consume`. Resolves when the call ends, with its error if it has one. */
-export const consumePlainly = (
+export const callConsumeRpc = (
   channel: Channel,
   request: Partial<ConsumeRequest>,
   onRecord?: (record: ConsumedRecord) => unknown,
@@ -44,14 +44,14 @@ export const consumePlainly = (
     });
   });
 
-export class PlainReader {
-  readonly #options: PlainReaderOptions;
+export class ConsumeRpcReader {
+  readonly #options: ConsumeRpcReaderOptions;
   readonly #ports: Promise<Ports>;
   readonly #loop: Promise<void>;
   #calls = 0;
   #stopped = false;
 
-  constructor(options: PlainReaderOptions) {
+  constructor(options: ConsumeRpcReaderOptions) {
     this.#options = options;
     this.#ports = options.world.boot('plain');
     this.#loop = this.#run().catch((error: unknown) => options.world.fail(error));
@@ -112,7 +112,7 @@ export class PlainReader {
   async #call(topic: Topic, address: string, request: ConsumeRequest): Promise<Call> {
     const name = `plain-${this.#calls++}`;
     const channel = (await this.#ports).transport.dial(address);
-    const ended = consumePlainly(channel, request, ({ partition, offset, value }) => {
+    const ended = callConsumeRpc(channel, request, ({ partition, offset, value }) => {
       const bytes = value === undefined ? null : Buffer.from(value);
       topic.history.read(name, { partition, offset, value: idOfPaddedValue(bytes) });
       this.#options.world.count('plain record');

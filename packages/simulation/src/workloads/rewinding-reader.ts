@@ -1,25 +1,28 @@
 /** Follows a partition through unclean elections. It drops the records that it is told were truncated (KIP-320). */
 import { RelevoError } from '@relevo/client';
 import type { ConsumedRecord, Consumer, DefaultData } from '@relevo/client';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { readUntil } from './rig.ts';
 import type { ClusterFixture } from './rig.ts';
 
-export interface KeptRecord {
+export interface RewindingReaderRecord {
   readonly value: string;
   readonly leaderEpoch: number;
 }
 
-const keptOf = ({ value, leaderEpoch }: ConsumedRecord<DefaultData, DefaultData>): KeptRecord => ({
+const keptOf = ({
+  value,
+  leaderEpoch,
+}: ConsumedRecord<DefaultData, DefaultData>): RewindingReaderRecord => ({
   value: String(value),
   leaderEpoch,
 });
 
 export class RewindingReader {
   /** The records that the reader has kept, indexed by offset. */
-  readonly records: KeptRecord[] = [];
+  readonly records: RewindingReaderRecord[] = [];
   truncations = 0;
   readonly #rig: ClusterFixture;
   readonly #topic: string;
@@ -46,10 +49,10 @@ export class RewindingReader {
   }
 
   /** Waits until the reader's records equal the log, and returns the log. Call it after the last write. */
-  async finish(): Promise<readonly KeptRecord[]> {
+  async finish(): Promise<readonly RewindingReaderRecord[]> {
     const { client, world } = this.#rig;
     const end = (await client.admin.listOffsets({ topic: this.#topic }))[0]?.offset ?? 0;
-    const log: KeptRecord[] = [];
+    const log: RewindingReaderRecord[] = [];
     const options = { topics: [this.#topic], from: 'earliest', maxWaitMs: 50 } as const;
     if (end > 0) await readUntil(this.#rig, options, (record) => log.push(keptOf(record)) >= end);
     const areEqual = (): boolean => JSON.stringify(this.records) === JSON.stringify(log);
@@ -67,7 +70,7 @@ export class RewindingReader {
     try {
       for await (const record of this.#consumer) {
         const next = this.records.length;
-        assertInRun(
+        assertInSimulation(
           record.offset === next,
           `poll-skip: got offset ${record.offset}, but ${next} was next`,
         );

@@ -1,7 +1,7 @@
 /** The shared setup of scripted scenarios: a simulated world, a cluster and a connected client. */
 import type { ConsumedRecord, ConsumerOptions, DefaultData, Relevo } from '@relevo/client';
-import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import type { CheckedClusterOptions } from '../cluster/checked-cluster.ts';
+import { InvariantCheckedCluster } from '../cluster/checked-cluster.ts';
+import type { InvariantCheckedClusterOptions } from '../cluster/checked-cluster.ts';
 import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
@@ -11,7 +11,7 @@ import { connectClient } from './workload.ts';
 
 export interface ClusterFixture {
   readonly world: World;
-  readonly cluster: CheckedCluster;
+  readonly cluster: InvariantCheckedCluster;
   readonly client: Relevo;
 }
 
@@ -19,7 +19,7 @@ interface Script {
   readonly world: World;
   readonly prng: Prng;
   /** Starts a cluster and connects a client, which is closed automatically when the scenario ends. */
-  readonly start: (options?: CheckedClusterOptions) => Promise<ClusterFixture>;
+  readonly start: (options?: InvariantCheckedClusterOptions) => Promise<ClusterFixture>;
 }
 
 /** Makes a scenario from a script. `name` selects the script's stream of random numbers. */
@@ -33,7 +33,7 @@ export const scriptedScenario =
     simulate({ ...options, seed, onLog }, async (world) => {
       let client: Relevo | undefined;
       const start: Script['start'] = async (clusterOptions) => {
-        const cluster = new CheckedCluster(world, clusterOptions);
+        const cluster = new InvariantCheckedCluster(world, clusterOptions);
         await cluster.start();
         client = await connectClient(world, 'client', cluster.addresses);
         return { world, cluster, client };

@@ -14,7 +14,7 @@ export interface TopicPlan {
   readonly config: Readonly<Record<string, number | string>>;
 }
 
-export interface LoadPlan {
+export interface ClientLoadPlan {
   readonly producers: number;
   readonly sendEveryMs: number;
   readonly lingerMs: number;
@@ -27,7 +27,7 @@ export interface LoadPlan {
   readonly limits?: Readonly<Record<'batchBytes' | 'maxRecordBytes' | 'bufferBytes', number>>;
 }
 
-export const drawTopic = (prng: Prng): TopicPlan => ({
+export const drawTopicPlan = (prng: Prng): TopicPlan => ({
   partitions: prng.integer(1, 3),
   config: {
     ...(prng.chance(0.5) && { 'segment.ms': 1_000 }),
@@ -38,7 +38,7 @@ export const drawTopic = (prng: Prng): TopicPlan => ({
   },
 });
 
-export const drawAlteration = (prng: Prng): Record<string, number> =>
+export const drawTopicConfigChange = (prng: Prng): Record<string, number> =>
   prng.pick<Record<string, number>>([
     { 'segment.ms': prng.pick([1_000, 7 * DAY_MS]) },
     { 'retention.bytes': prng.pick([0, 50_000, 1_000_000]) },

@@ -7,7 +7,7 @@ import { RelevoError } from '@relevo/client';
 import type { Consumer, Relevo } from '@relevo/client';
 import { ClientHistory, describeAnomaly } from '../checkers/history.ts';
 import type { SentRecord } from '../checkers/history.ts';
-import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import { assertInSimulation, failOnAnomalies } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
@@ -16,9 +16,9 @@ import { KafkaClients } from './kafka/kafka-clients.ts';
 import { KafkaProducer } from './kafka/kafka-producer.ts';
 import type { RecordSender } from './kafka/kafka-producer.ts';
 import { KafkaReader } from './kafka/kafka-reader.ts';
-import { drawAlteration } from './topic-plan.ts';
-import type { LoadPlan, TopicPlan } from './topic-plan.ts';
-import { idOfPaddedValue, paddedValue } from './workload.ts';
+import { drawTopicConfigChange } from './topic-plan.ts';
+import type { ClientLoadPlan, TopicPlan } from './topic-plan.ts';
+import { idOfPaddedValue, paddedRecordValue } from './workload.ts';
 
 const PARTITIONS_MAX = 5;
 /** A cap on Kafka producers' delivery timeout, because they retry sends to a deleted topic until it expires. */
@@ -42,7 +42,7 @@ export interface Topic {
 export interface TopicsWorkloadOptions {
   readonly world: World;
   readonly client: Relevo;
-  readonly plan: LoadPlan;
+  readonly plan: ClientLoadPlan;
   /** Adds Kafka protocol clients. If `follows` is set, one consumes during the run, and no topic may be deleted. */
   readonly kafka:
     | { readonly producers: number; readonly follows?: boolean; readonly hasProxies?: boolean }
@@ -134,7 +134,7 @@ export class TopicsWorkload {
 
   #alter(topic: Topic): Promise<void> {
     const { client, prng } = this.#options;
-    const set = drawAlteration(prng);
+    const set = drawTopicConfigChange(prng);
     // The new retention may apply from now on, even before the call returns.
     topic.isTrimmed ||= 'retention.bytes' in set || 'retention.ms' in set;
     topic.retained.bytes ||= 'retention.bytes' in set;
@@ -225,13 +225,16 @@ export class TopicsWorkload {
         ? Math.floor(WALL_EPOCH_MS + world.nowMs - prng.float() * plan.oldestMs)
         : undefined;
     topic.timestamps.set(id, timestamp ?? WALL_EPOCH_MS + world.nowMs);
-    const value = paddedValue(id, prng.integer(0, plan.valueBytesMax));
+    const value = paddedRecordValue(id, prng.integer(0, plan.valueBytesMax));
     const record = { topic: topic.name, partition, key: name, value };
     const settled = producer
       .send(timestamp === undefined ? record : { ...record, timestamp })
       .then(
         (receipt) => {
-          assertInRun(receipt.partition === partition, `${id} has a receipt of another partition`);
+          assertInSimulation(
+            receipt.partition === partition,
+            `${id} has a receipt of another partition`,
+          );
           sent.outcome = 'acknowledged';
           world.tally.acknowledged++;
           sent.offset = receipt.offset;

@@ -10,7 +10,11 @@ import { RpcError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import { METADATA_VERSION, UNDO_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  TOPIC_UNDELETE_FEATURE_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -20,12 +24,12 @@ import {
   initProducerIdRequest,
   produceRequest,
 } from '@relevo/rpc/gen/client/produce';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { ClusterFixture } from './rig.ts';
-import { checkReplicas } from './transactions/check-cluster.ts';
-import { checkLogs } from './transactions/check-logs.ts';
+import { checkReplicasAgainstWrites } from './transactions/check-cluster.ts';
+import { checkTransactionLogs } from './transactions/check-logs.ts';
 import { TRANSACTION_TIMEOUT_MS } from './transactions/transaction-context.ts';
 
 const NAMES = ['undo-a', 'undo-b'];
@@ -87,7 +91,10 @@ export class TopicRestoreWorkload {
     const { world, cluster } = this.#rig;
     const prng = this.#prng;
     await world.sleep(prng.between(1, 40));
-    if (levelOf(cluster.image.features, METADATA_VERSION) < UNDO_LEVEL) return;
+    if (
+      finalizedFeatureLevel(cluster.image.features, METADATA_VERSION) < TOPIC_UNDELETE_FEATURE_LEVEL
+    )
+      return;
     const name = prng.pick(NAMES);
     const live = this.#live(name);
     const hidden = [...this.#topics].filter(({ isHidden }) => isHidden);
@@ -119,7 +126,7 @@ export class TopicRestoreWorkload {
     ]);
     const logs = [...cluster.logs()];
     const own = logs.filter(([name]) => isOwn(name));
-    // `checkLogs` takes each batch with a producer id as transactional, so clear the id of those
+    // `checkTransactionLogs` takes each batch with a producer id as transactional, so clear the id of those
     // that are not.
     const transactional = own.map(
       ([name, log]) =>
@@ -134,10 +141,10 @@ export class TopicRestoreWorkload {
     );
     const states = logs.filter(([name]) => name.startsWith(TRANSACTIONS_TOPIC));
     const found = [
-      ...checkLogs(new Map([...states, ...transactional]), () => Infinity),
-      ...checkReplicas(cluster, new Map(own), () => undefined),
+      ...checkTransactionLogs(new Map([...states, ...transactional]), () => Infinity),
+      ...checkReplicasAgainstWrites(cluster, new Map(own), () => undefined),
     ];
-    assertInRun(found.length === 0, found.join('\n'));
+    assertInSimulation(found.length === 0, found.join('\n'));
   }
 
   #live(name: string): ModelTopic | undefined {
@@ -255,7 +262,7 @@ export class TopicRestoreWorkload {
     this.#forgetEvicted();
     const isRight =
       listed.every((one) => before.includes(one)) && hidden().every((one) => listed.includes(one));
-    assertInRun(isRight, `undo-list: ${listed.join()} are listed, not ${before.join()}`);
+    assertInSimulation(isRight, `undo-list: ${listed.join()} are listed, not ${before.join()}`);
   }
 
   /** Writes to a topic, checks its settings and records, and then writes one more record that stays unread. */
@@ -266,7 +273,7 @@ export class TopicRestoreWorkload {
       client.admin.describeTopic(name),
     );
     const setting = config.find((each) => each.name === SETTING)?.value;
-    assertInRun(
+    assertInSimulation(
       setting === topic.setting,
       `undo-settings: ${name} has ${setting}, not ${topic.setting}`,
     );
@@ -345,7 +352,7 @@ export class TopicRestoreWorkload {
       if (read.at(-1) === last) break;
     }
     const expected = [...values.keys()].filter((value) => values.get(value));
-    assertInRun(
+    assertInSimulation(
       read.join() === expected.join(),
       `undo-records: ${name} has ${read.join()}, not ${expected.join()}`,
     );
@@ -362,7 +369,10 @@ export class TopicRestoreWorkload {
     });
     for await (const record of consumer) {
       const value = String(record.value);
-      assertInRun(!group.done.has(value), `undo-offsets: ${value} of ${name} was committed before`);
+      assertInSimulation(
+        !group.done.has(value),
+        `undo-offsets: ${value} of ${name} was committed before`,
+      );
       group.seen.add(value);
       if (!hasSeenAll(topic, group)) continue;
       await consumer.commit();
@@ -378,7 +388,10 @@ export class TopicRestoreWorkload {
     if (hasSeenAll(topic, queue)) return;
     for await (const job of this.#rig.client.queue({ group: 'undo-workers', topics: [name] })) {
       const value = String(job.value);
-      assertInRun(!queue.done.has(value), `undo-jobs: ${value} of ${name} was accepted before`);
+      assertInSimulation(
+        !queue.done.has(value),
+        `undo-jobs: ${value} of ${name} was accepted before`,
+      );
       queue.seen.add(value);
       await job.accept();
       queue.done.add(value);

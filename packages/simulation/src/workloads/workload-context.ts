@@ -6,7 +6,7 @@ import { failOnAnomalies } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { World } from '../world/world.ts';
-import type { KafkaClient, VersionLimits } from './kafka/kafka-client.ts';
+import type { KafkaClient, KafkaApiVersionLimits } from './kafka/kafka-client.ts';
 import { KAFKA_SETTINGS, KafkaClients } from './kafka/kafka-clients.ts';
 
 const DAY_MS = 86_400_000;
@@ -37,7 +37,7 @@ export const createWorkloadContext = (
 });
 
 /** Short timeouts and tiny segments, so that much happens in a few seconds. */
-export function drawShortSettings(world: World): Record<string, string> {
+export function drawFastBrokerSettings(world: World): Record<string, string> {
   const prng = world.prng.split('settings');
   const producerExpirationMs = prng.pick([PRODUCER_EXPIRATION_MS, PRODUCER_EXPIRATION_MS, DAY_MS]);
   const numbers = {
@@ -62,7 +62,7 @@ export function drawShortSettings(world: World): Record<string, string> {
 }
 
 /** Polls until `missing` returns nothing. After 40 s it throws, and adds the anomalies from `check` to the error. */
-export async function untilDone(
+export async function pollUntilNothingMissing(
   { world }: WorkloadContext,
   lookMs: number,
   missing: () => readonly string[],
@@ -77,7 +77,7 @@ export async function untilDone(
 }
 
 /** One incarnation of a client's process. */
-export interface Actor<On extends WorkloadContext = WorkloadContext> {
+export interface SimulatedClientActor<On extends WorkloadContext = WorkloadContext> {
   readonly stage: On;
   /** The name of the client's process, which stays the same across restarts. */
   readonly name: string;
@@ -87,8 +87,8 @@ export interface Actor<On extends WorkloadContext = WorkloadContext> {
 
 /** Starts or restarts a client's simulated process with `main`. If that rejects, the run fails. */
 export function bootActor<On extends WorkloadContext>(
-  { stage, name, prng }: Omit<Actor<On>, 'ports'>,
-  main: (actor: Actor<On>) => Promise<void>,
+  { stage, name, prng }: Omit<SimulatedClientActor<On>, 'ports'>,
+  main: (actor: SimulatedClientActor<On>) => Promise<void>,
 ): void {
   const process = stage.world.process(name);
   process.boot((ports) => {
@@ -97,9 +97,10 @@ export function bootActor<On extends WorkloadContext>(
   });
 }
 
-export const pause = ({ ports }: Actor, ms: number): Promise<void> => sleep(ports.timers, ms);
+export const sleepAsActor = ({ ports }: SimulatedClientActor, ms: number): Promise<void> =>
+  sleep(ports.timers, ms);
 
-export const connectSdk = ({ ports, stage: { brokers } }: Actor): Promise<Relevo> =>
+export const connectSdk = ({ ports, stage: { brokers } }: SimulatedClientActor): Promise<Relevo> =>
   Relevo.over(
     { ...ports, codecs: simulatedCodecs },
     { brokers, connectTimeoutMs: 600_000, waitForBrokers: true },
@@ -107,8 +108,8 @@ export const connectSdk = ({ ports, stage: { brokers } }: Actor): Promise<Relevo
 
 /** Creates a Kafka client with its own connections and randomly chosen API versions. */
 export function connectKafka(
-  { stage, ports, name, prng }: Actor,
-  versions?: VersionLimits,
+  { stage, ports, name, prng }: SimulatedClientActor,
+  versions?: KafkaApiVersionLimits,
 ): KafkaClient {
   const options = { versions, requestTimeoutsMs: [1_000, 2_000] };
   return new KafkaClients(stage.world, ports).connect(`${name}/${prng.uint32()}`, options);

@@ -4,7 +4,7 @@ import { Relevo } from '@relevo/client';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { World } from '../world/world.ts';
 
-export const TOPIC = 'orders';
+export const DEFAULT_WORKLOAD_TOPIC = 'orders';
 
 /** Boots a process for a client and connects it. */
 export async function connectClient(
@@ -18,7 +18,7 @@ export async function connectClient(
 }
 
 /** `p0-17 7 xxxxxxx`: an id, the length of the padding, and the padding. */
-export const paddedValue = (id: string, length: number): string =>
+export const paddedRecordValue = (id: string, length: number): string =>
   `${id} ${length} ${'x'.repeat(length)}`;
 
 /** Extracts the id from a record's padded value. A damaged value yields a text that equals no sent id. */

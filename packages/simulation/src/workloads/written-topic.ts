@@ -1,21 +1,21 @@
 /** Writes to a topic, where every send must succeed, and checks consumers and replicas against the acks. */
 import { partitionName } from '@relevo/base/ids';
 import type { ConsumedRecord, DefaultData, Producer, Relevo } from '@relevo/client';
-import { assertInRun } from '../cluster/run.ts';
+import { assertInSimulation } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { readUntil } from './rig.ts';
 import type { ClusterFixture } from './rig.ts';
 
 /** A text in every record value, by which a fault can recognise the network messages that carry records. */
-export const RECORD_MARKER = '~~~~~~~~';
+export const RECORD_VALUE_MARKER_TEXT = '~~~~~~~~';
 
 interface Written {
   readonly value: string;
   readonly leaderEpoch: number;
 }
 
-export class WrittenTopic {
+export class TopicUnderWriteLoad {
   readonly name: string;
   readonly #rig: ClusterFixture;
   readonly #producer: Producer;
@@ -33,13 +33,13 @@ export class WrittenTopic {
   static async create(
     rig: ClusterFixture,
     options: Parameters<Relevo['admin']['createTopic']>[0],
-  ): Promise<WrittenTopic> {
+  ): Promise<TopicUnderWriteLoad> {
     await rig.world.within(
       'a topic is created',
       LIVENESS_TIMEOUT_MS,
       rig.client.admin.createTopic(options),
     );
-    return new WrittenTopic(rig, options.topic);
+    return new TopicUnderWriteLoad(rig, options.topic);
   }
 
   get partitions(): number[] {
@@ -54,7 +54,7 @@ export class WrittenTopic {
   /** Resolves when a record with this much padding is acknowledged. */
   async write(partition: number, bytes = 0): Promise<void> {
     const { world } = this.#rig;
-    const value = `v${this.#sent++}${RECORD_MARKER}${'x'.repeat(bytes)}`;
+    const value = `v${this.#sent++}${RECORD_VALUE_MARKER_TEXT}${'x'.repeat(bytes)}`;
     const sent = this.#producer.send({ topic: this.name, partition, value });
     const { offset, leaderEpoch } = await world.within(
       `a record is written to ${this.name}`,
@@ -62,7 +62,7 @@ export class WrittenTopic {
       sent,
     );
     const written = (this.#written[partition] ??= []);
-    assertInRun(
+    assertInSimulation(
       written[offset] === undefined,
       `lost-write: ${this.#place(partition, offset)} was assigned twice`,
     );
@@ -112,7 +112,7 @@ export class WrittenTopic {
     const { client, cluster } = this.#rig;
     for (const { partition, offset } of await client.admin.listOffsets({ topic: this.name })) {
       const count = Object.keys(this.#written[partition] ?? []).length;
-      assertInRun(
+      assertInSimulation(
         offset === count,
         `P6: found ${offset} records, but ${count} were acknowledged in ${partitionName(this.name, partition)}`,
       );
@@ -129,7 +129,7 @@ export class WrittenTopic {
     next: number,
   ): void {
     const place = this.#place(partition, offset);
-    assertInRun(offset === next, `L5: a reader got ${place}, but offset ${next} was next`);
+    assertInSimulation(offset === next, `L5: a reader got ${place}, but offset ${next} was next`);
     const wanted = this.#written[partition]?.[offset];
     // A record can be read before its producer has the acknowledgement. It is not compared then.
     if (

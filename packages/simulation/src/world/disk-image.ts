@@ -66,20 +66,20 @@ export class FileNode {
 
 export class DirectoryNode {
   readonly kind = 'directory';
-  visible: Map<string, TreeNode> = new Map();
-  readonly durable: Map<string, TreeNode> = new Map();
+  visible: Map<string, FileSystemNode> = new Map();
+  readonly durable: Map<string, FileSystemNode> = new Map();
   readonly pending: Set<DirectoryChange> = new Set();
   /** For each entry name, the sequence number of its last durable change, so that no older change undoes it. */
   readonly applied: Map<string, number> = new Map();
 }
 
-export type TreeNode = FileNode | DirectoryNode;
+export type FileSystemNode = FileNode | DirectoryNode;
 
 interface NameEffect {
   readonly directory: DirectoryNode;
   readonly name: string;
   /** The file or directory that the entry now points to, or undefined if the entry is removed. */
-  readonly node: TreeNode | undefined;
+  readonly node: FileSystemNode | undefined;
 }
 
 /** One atomic creation, removal or rename. `effects` lists the directory entries that it changes. */
@@ -89,7 +89,7 @@ export interface DirectoryChange {
 }
 
 /** What a power cut does to unsynced changes. Drawn for each crash. */
-export type CrashMode = 'keepAll' | 'loseAll' | 'keepPrefix' | 'keepSome';
+export type PowerCutDataLossMode = 'keepAll' | 'loseAll' | 'keepPrefix' | 'keepSome';
 
 export class DiskImage {
   /** Whether file names are case-insensitive but case-preserving, as on macOS and Windows. */
@@ -173,8 +173,14 @@ export class DiskImage {
   }
 
   /** Simulates a power cut, and returns what it did to the unsynced changes. */
-  crash(prng: Prng): CrashMode {
-    const mode = prng.pick<CrashMode>(['keepAll', 'loseAll', 'loseAll', 'keepPrefix', 'keepSome']);
+  crash(prng: Prng): PowerCutDataLossMode {
+    const mode = prng.pick<PowerCutDataLossMode>([
+      'keepAll',
+      'loseAll',
+      'loseAll',
+      'keepPrefix',
+      'keepSome',
+    ]);
     const changes = this.#pendingNames();
     const kept = prng.integer(0, changes.length);
     for (const [at, change] of changes.entries()) {
@@ -187,8 +193,8 @@ export class DiskImage {
   }
 
   /** Looks up a path by following only synced directory entries. Undefined if it is not found that way. */
-  durable(parts: readonly string[]): TreeNode | undefined {
-    let node: TreeNode | undefined = this.#root;
+  durable(parts: readonly string[]): FileSystemNode | undefined {
+    let node: FileSystemNode | undefined = this.#root;
     for (const part of parts)
       node = node?.kind === 'directory' ? node.durable.get(part) : undefined;
     return node;
@@ -234,7 +240,7 @@ function otherSpellings({ directory, name, node }: NameEffect): NameEffect[] {
     .map((each) => ({ directory, name: each, node: undefined }));
 }
 
-const keepsPrefix = (mode: CrashMode, inPrefix: boolean): boolean =>
+const keepsPrefix = (mode: PowerCutDataLossMode, inPrefix: boolean): boolean =>
   mode === 'keepAll' || (mode === 'keepPrefix' && inPrefix);
 
 function settle(change: DirectoryChange, keep: boolean): void {
@@ -252,7 +258,7 @@ function applyToFile(bytes: GrowableBytes, change: FileChange): void {
   else bytes.write(change.bytes, change.position);
 }
 
-function crashFile(file: FileNode, mode: CrashMode, prng: Prng): void {
+function crashFile(file: FileNode, mode: PowerCutDataLossMode, prng: Prng): void {
   const kept = prng.integer(0, file.pending.length);
   for (const [at, change] of file.pending.entries()) {
     if (mode === 'keepSome') crashChange(file.durable, change, prng);
@@ -300,7 +306,7 @@ function makeVisible(directory: DirectoryNode): void {
 function copyDirectory(directory: DirectoryNode): DirectoryNode {
   const copy = new DirectoryNode();
   for (const [name, node] of directory.durable) {
-    let child: TreeNode;
+    let child: FileSystemNode;
     if (node.kind === 'directory') child = copyDirectory(node);
     else {
       child = new FileNode();

@@ -5,7 +5,7 @@
  * to the real event loop regularly, so that the test runner keeps working.
  */
 import { installHostGuards, uninstallHostGuards, withHostGuards } from './host-guards.ts';
-import type { Scheduler } from './scheduler.ts';
+import type { VirtualTimeScheduler } from './scheduler.ts';
 
 // The real `setImmediate`, saved before the guards against real timers are installed.
 const hostTurn: (run: () => void) => unknown = setImmediate;
@@ -29,8 +29,8 @@ function findDrain(): Drain | undefined {
   return drained ? bound : undefined;
 }
 
-export interface RunLoopOptions {
-  readonly scheduler: Scheduler;
+export interface SimulationLoopOptions {
+  readonly scheduler: VirtualTimeScheduler;
   /** Checked before each event. The loop ends when it returns true. */
   readonly done: () => boolean;
   /** Virtual time at which the loop gives up. */
@@ -40,7 +40,7 @@ export interface RunLoopOptions {
   readonly start: () => void;
 }
 
-export function runLoop(options: RunLoopOptions): Promise<void> {
+export function runSimulationLoop(options: SimulationLoopOptions): Promise<void> {
   const rejections = (error: unknown): void => options.fail(error);
   return new Promise((resolve) => {
     const others = process.listeners('unhandledRejection');
@@ -69,11 +69,11 @@ export function runLoop(options: RunLoopOptions): Promise<void> {
 }
 
 class Stepper {
-  readonly #options: RunLoopOptions;
+  readonly #options: SimulationLoopOptions;
   #instantUs = -1;
   #instantEvents = 0;
 
-  constructor(options: RunLoopOptions) {
+  constructor(options: SimulationLoopOptions) {
     this.#options = options;
   }
 

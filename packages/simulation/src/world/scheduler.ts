@@ -5,10 +5,10 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { Prng } from './prng.ts';
-import type { Trace } from './trace.ts';
+import type { SimulationEventTrace } from './trace.ts';
 
 /** One incarnation of a simulated process, which owns events. */
-export interface EventOwner {
+export interface SimulatedEventOwner {
   readonly name: string;
   /** The name of the simulated host that this process runs on. */
   readonly host: string;
@@ -26,17 +26,17 @@ export interface ScheduledEvent {
   readonly kind: string;
   readonly target: string;
   readonly detail: number;
-  readonly owner: EventOwner | undefined;
+  readonly owner: SimulatedEventOwner | undefined;
   /** Undefined after the event has run or was cancelled. */
   run: (() => void) | undefined;
 }
 
-export interface EventDescription {
+export interface SimulatedEventDescription {
   readonly kind: string;
   readonly target: string;
   /** A number that identifies the event's content, such as a length. It goes into the hash that checks determinism. */
   readonly detail?: number;
-  readonly owner?: EventOwner | undefined;
+  readonly owner?: SimulatedEventOwner | undefined;
 }
 
 /**
@@ -45,14 +45,14 @@ export interface EventDescription {
  */
 const CANCELLED_SWEEP_MIN = 4_096;
 
-export class Scheduler {
+export class VirtualTimeScheduler {
   readonly prng: Prng;
-  readonly trace: Trace;
+  readonly trace: SimulationEventTrace;
   /** For checkers: called after each event of a process, when its microtasks have run. */
-  afterEvent: ((owner: EventOwner) => void) | undefined;
+  afterEvent: ((owner: SimulatedEventOwner) => void) | undefined;
   /** Called for each event that is scheduled, even if it is cancelled later. */
-  onSchedule: ((facts: EventDescription) => void) | undefined;
-  #lastOwner: EventOwner | undefined;
+  onSchedule: ((facts: SimulatedEventDescription) => void) | undefined;
+  #lastOwner: SimulatedEventOwner | undefined;
   #nowUs = 0;
   #sequence = 0;
   #heap: ScheduledEvent[] = [];
@@ -60,7 +60,7 @@ export class Scheduler {
   #soon: ScheduledEvent[] = [];
   #soonNext = 0;
 
-  constructor(prng: Prng, trace: Trace) {
+  constructor(prng: Prng, trace: SimulationEventTrace) {
     this.prng = prng;
     this.trace = trace;
   }
@@ -79,7 +79,7 @@ export class Scheduler {
   }
 
   /** Runs `run` after `delayUs`, rounded up to whole microseconds. */
-  after(delayUs: number, facts: EventDescription, run: () => void): ScheduledEvent {
+  after(delayUs: number, facts: SimulatedEventDescription, run: () => void): ScheduledEvent {
     assert(delayUs >= 0, 'an event is not in the past', { delayUs, kind: facts.kind });
     const event = this.#make(this.#nowUs + Math.ceil(delayUs), facts, run);
     this.#push(event);
@@ -87,7 +87,7 @@ export class Scheduler {
   }
 
   /** Runs `run` after the events already queued for now, but before any later event. */
-  soon(facts: EventDescription, run: () => void): void {
+  soon(facts: SimulatedEventDescription, run: () => void): void {
     this.#soon.push(this.#make(this.#nowUs, facts, run));
   }
 
@@ -130,7 +130,7 @@ export class Scheduler {
   }
 
   /** Schedules the events that were held for `owner` to run now, in order. */
-  release(owner: EventOwner): void {
+  release(owner: SimulatedEventOwner): void {
     const held = owner.held;
     owner.held = [];
     for (const event of held) {
@@ -142,11 +142,11 @@ export class Scheduler {
   }
 
   /** The owner of the current event computes for this long. Its other events wait until then. */
-  spendCpuTime(owner: EventOwner, us: number): void {
+  spendCpuTime(owner: SimulatedEventOwner, us: number): void {
     owner.busyUntilUs = Math.max(this.#nowUs, owner.busyUntilUs ?? 0) + Math.ceil(us);
   }
 
-  #isBusy(owner: EventOwner, event: ScheduledEvent): boolean {
+  #isBusy(owner: SimulatedEventOwner, event: ScheduledEvent): boolean {
     return (owner.busyUntilUs ?? 0) > Math.max(event.timeUs, this.#nowUs);
   }
 
@@ -159,7 +159,7 @@ export class Scheduler {
     this.#push(event);
   }
 
-  #make(timeUs: number, facts: EventDescription, run: () => void): ScheduledEvent {
+  #make(timeUs: number, facts: SimulatedEventDescription, run: () => void): ScheduledEvent {
     this.onSchedule?.(facts);
     return {
       timeUs,

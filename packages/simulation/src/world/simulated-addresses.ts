@@ -7,11 +7,11 @@
  * Packets to an unused address get no reply. Each host caches its DNS answers, including negative
  * ones, and refreshes each of them once per TTL, at a different time than other hosts.
  */
-import { currentObserver } from './observer.ts';
+import { currentSimulationObserver } from './observer.ts';
 import type { Prng } from './prng.ts';
-import type { Scheduler } from './scheduler.ts';
+import type { VirtualTimeScheduler } from './scheduler.ts';
 
-export interface AddressChanges {
+export interface DnsAddressChanges {
   /** The TTL of DNS: how long a host may keep using a cached answer. */
   readonly ttlMs: number;
   /** The chance that a restart changes the address. */
@@ -27,19 +27,19 @@ interface DnsRecord {
 }
 
 export class SimulatedAddresses {
-  readonly #scheduler: Scheduler;
+  readonly #scheduler: VirtualTimeScheduler;
   readonly #prng: Prng;
   /** The hosts whose IP addresses change, each with the history of its DNS entries, newest first. */
-  readonly #hosts: Map<string, AddressChanges & { readonly records: DnsRecord[] }> = new Map();
+  readonly #hosts: Map<string, DnsAddressChanges & { readonly records: DnsRecord[] }> = new Map();
   /** Maps each IP address that was released or newly assigned to its current host, or to undefined if it is free. */
   readonly #holders: Map<string, string | undefined> = new Map();
 
-  constructor(scheduler: Scheduler, prng: Prng) {
+  constructor(scheduler: VirtualTimeScheduler, prng: Prng) {
     this.#scheduler = scheduler;
     this.#prng = prng;
   }
 
-  changeAtRestarts(hosts: readonly string[], changes: AddressChanges): void {
+  changeAtRestarts(hosts: readonly string[], changes: DnsAddressChanges): void {
     for (const ip of hosts)
       this.#hosts.set(ip, { ...changes, records: [{ sinceMs: -Infinity, ip }] });
   }
@@ -93,6 +93,11 @@ export class SimulatedAddresses {
   #publish(name: string, ip: string | undefined): void {
     const sinceMs = this.#scheduler.nowMs;
     this.#hosts.get(name)?.records.unshift({ sinceMs, ip });
-    currentObserver()?.note(sinceMs, 'fault', name, `its address is now: ${ip ?? 'none'}`);
+    currentSimulationObserver()?.note(
+      sinceMs,
+      'fault',
+      name,
+      `its address is now: ${ip ?? 'none'}`,
+    );
   }
 }

@@ -1,6 +1,6 @@
 /** Simulations support only gzip, run synchronously. The other codecs use threads, which are not deterministic. */
 import { gunzipSync, gzipSync } from 'node:zlib';
-import { malformed, tooLarge } from '@relevo/record/compression';
+import { malformedCompressionError, decompressedTooLargeError } from '@relevo/record/compression';
 import type { CompressionCodecs, CompressionType } from '@relevo/record/compression';
 
 const TOO_LARGE = 'ERR_BUFFER_TOO_LARGE';
@@ -18,7 +18,9 @@ export const simulatedCodecs: CompressionCodecs = {
       return gunzipSync(bytes, { maxOutputLength: maxBytes });
     } catch (error) {
       const isLarge = error instanceof Error && 'code' in error && error.code === TOO_LARGE;
-      throw isLarge ? tooLarge(type, maxBytes) : malformed(type, 'not a gzip stream', error);
+      throw isLarge
+        ? decompressedTooLargeError(type, maxBytes)
+        : malformedCompressionError(type, 'not a gzip stream', error);
     }
   },
 };

@@ -7,7 +7,7 @@
 import type { ConnectionHolds } from '@relevo/base/connection-holds';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Prng } from './prng.ts';
-import type { EventOwner, Scheduler } from './scheduler.ts';
+import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 import { bytesHash } from './trace.ts';
 
 /** How a call ended, as sent over the wire. */
@@ -74,7 +74,7 @@ interface Hiccups {
   readonly maxMs: number;
 }
 
-export interface LinkProfile {
+export interface NetworkLinkProfile {
   readonly hiccups?: Hiccups;
   /** The minimum delay, one way. */
   readonly minMs: number;
@@ -93,7 +93,7 @@ export class NetworkLink {
   readonly from: NetworkHost;
   readonly to: NetworkHost;
   readonly overhear: (packet: Packet) => void;
-  profile: LinkProfile;
+  profile: NetworkLinkProfile;
   /** A fixed delay that is added to each packet's random delay, to simulate geographic distance. */
   distanceMs = 0;
   blocked = false;
@@ -104,7 +104,7 @@ export class NetworkLink {
   constructor(
     from: NetworkHost,
     to: NetworkHost,
-    profile: LinkProfile,
+    profile: NetworkLinkProfile,
     prng: Prng,
     overhear: (packet: Packet) => void,
   ) {
@@ -145,8 +145,8 @@ export class NetworkLink {
 }
 
 /** What accepts connections at a port of a host. */
-export interface Acceptor {
-  readonly owner: EventOwner;
+export interface ConnectionAcceptor {
+  readonly owner: SimulatedEventOwner;
   readonly host: NetworkHost;
   accept(end: ConnectionEnd, peerAddress: string): void;
 }
@@ -157,7 +157,7 @@ export class NetworkHost {
   readonly name: string;
   /** False while the host is powered off or frozen. It then sends nothing, not even "connection refused". */
   up = true;
-  readonly listeners: Map<number, Acceptor> = new Map();
+  readonly listeners: Map<number, ConnectionAcceptor> = new Map();
   nextPort: number = EPHEMERAL_PORT_FIRST;
 
   constructor(name: string) {
@@ -167,14 +167,14 @@ export class NetworkHost {
 
 /** One direction, first in, first out. Packets wait while the link is blocked. */
 export class PacketQueue {
-  readonly #scheduler: Scheduler;
+  readonly #scheduler: VirtualTimeScheduler;
   readonly link: NetworkLink;
   readonly #receiver: ConnectionEnd;
   readonly #queue: { packet: Packet; dueUs: number }[] = [];
   #scheduled = false;
   #busyUntilUs = 0;
 
-  constructor(scheduler: Scheduler, link: NetworkLink, receiver: ConnectionEnd) {
+  constructor(scheduler: VirtualTimeScheduler, link: NetworkLink, receiver: ConnectionEnd) {
     this.#scheduler = scheduler;
     this.link = link;
     this.#receiver = receiver;
@@ -244,7 +244,7 @@ export class PacketQueue {
 }
 
 export class ConnectionEnd {
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
   /** The name in traces, as in `broker-1<broker-2`: the owner of this end, then its peer. */
   readonly label: string;
   readonly #connection: Connection;
@@ -258,7 +258,7 @@ export class ConnectionEnd {
   ip = '';
   #hasHost: () => boolean = () => true;
 
-  constructor(connection: Connection, owner: EventOwner, peerName: string) {
+  constructor(connection: Connection, owner: SimulatedEventOwner, peerName: string) {
     this.#connection = connection;
     this.owner = owner;
     this.label = `${owner.name}<${peerName}`;
@@ -340,8 +340,8 @@ export class Connection {
   readonly #forget: (connection: Connection) => void;
 
   constructor(options: {
-    client: EventOwner;
-    server: EventOwner;
+    client: SimulatedEventOwner;
+    server: SimulatedEventOwner;
     forget: (connection: Connection) => void;
   }) {
     this.client = new ConnectionEnd(this, options.client, options.server.name);

@@ -6,9 +6,9 @@ import { assert } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { DirectoryNode, FileNode } from './disk-image.ts';
-import type { DiskImage, TreeNode } from './disk-image.ts';
+import type { DiskImage, FileSystemNode } from './disk-image.ts';
 import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
-import type { EventOwner } from './scheduler.ts';
+import type { SimulatedEventOwner } from './scheduler.ts';
 
 export type OpenMode = 'create' | 'existing' | 'readOnly';
 
@@ -30,24 +30,24 @@ export interface DiskBackend {
   readonly delaysWrites: boolean;
   readonly tails: Set<DiskFile>;
   readonly writeListeners: ReadonlySet<(path: string, bytes: Uint8Array) => void>;
-  lookup(path: string): TreeNode | undefined;
+  lookup(path: string): FileSystemNode | undefined;
   directory(path: string): DirectoryNode;
   parent(path: string): { readonly directory: DirectoryNode; readonly name: string };
   list(path: string): readonly DirectoryEntry[];
   check(operation: DiskOperation, path: string): void;
   takeDescriptor(path: string): void;
   account(node: FileNode, path: string, newSize: number): void;
-  unlink(node: TreeNode): void;
-  lock(directory: string, owner: EventOwner | undefined): { release(): void };
+  unlink(node: FileSystemNode): void;
+  lock(directory: string, owner: SimulatedEventOwner | undefined): { release(): void };
   offLoop<Result>(
     kind: 'sync' | 'read',
     path: string,
-    owner: EventOwner | undefined,
+    owner: SimulatedEventOwner | undefined,
     work: () => Result,
   ): Promise<Result>;
 }
 
-function assertAlive(owner: EventOwner | undefined, what: string): void {
+function assertAlive(owner: SimulatedEventOwner | undefined, what: string): void {
   assert(owner?.alive ?? true, 'a dead process does not use its disk', {
     process: owner?.name,
     what,
@@ -56,12 +56,12 @@ function assertAlive(owner: EventOwner | undefined, what: string): void {
 
 export class SimulatedDiskPort implements Disk {
   readonly #disk: DiskBackend;
-  readonly #owner: EventOwner | undefined;
+  readonly #owner: SimulatedEventOwner | undefined;
   readonly #spend: (bytes: number) => void;
 
   constructor(
     disk: DiskBackend,
-    owner: EventOwner | undefined,
+    owner: SimulatedEventOwner | undefined,
     spend: (bytes: number) => void = () => undefined,
   ) {
     this.#disk = disk;
@@ -214,7 +214,7 @@ export class SimulatedDiskPort implements Disk {
 class SimulatedFile implements DiskFile {
   readonly path: string;
   readonly #disk: DiskBackend;
-  readonly #owner: EventOwner | undefined;
+  readonly #owner: SimulatedEventOwner | undefined;
   readonly #node: FileNode;
   readonly #mode: OpenMode;
   readonly #spend: (bytes: number) => void;
@@ -222,7 +222,7 @@ class SimulatedFile implements DiskFile {
 
   constructor(
     disk: DiskBackend,
-    owner: EventOwner | undefined,
+    owner: SimulatedEventOwner | undefined,
     facts: {
       readonly path: string;
       readonly node: FileNode;

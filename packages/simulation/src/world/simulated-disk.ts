@@ -7,12 +7,12 @@
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskErrorCode, DiskFile } from '@relevo/base/ports';
 import { DirectoryNode, DiskImage } from './disk-image.ts';
-import type { CrashMode, FileNode, TreeNode } from './disk-image.ts';
+import type { PowerCutDataLossMode, FileNode, FileSystemNode } from './disk-image.ts';
 import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
 import { SimulatedDiskPort } from './simulated-disk-port.ts';
 import type { DiskOperation, DiskBackend } from './simulated-disk-port.ts';
 import type { Prng } from './prng.ts';
-import type { EventOwner, Scheduler } from './scheduler.ts';
+import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 
 export interface DiskFault {
   readonly operation: DiskOperation;
@@ -46,7 +46,7 @@ export const DEFAULT_DISK_LATENCY: DiskLatency = {
 export interface SimulatedDiskOptions {
   readonly prng: Prng;
   /** The scheduler that delays I/O. Without one, asynchronous work is done at the call, and takes no time. */
-  readonly scheduler?: Scheduler;
+  readonly scheduler?: VirtualTimeScheduler;
   /** Name in the trace. Default: `disk`. */
   readonly name?: string;
   readonly latency?: DiskLatency;
@@ -67,7 +67,7 @@ export class SimulatedDisk implements DiskBackend {
   readonly name: string;
   readonly image: DiskImage = new DiskImage();
   readonly #prng: Prng;
-  readonly #scheduler: Scheduler | undefined;
+  readonly #scheduler: VirtualTimeScheduler | undefined;
   latency: DiskLatency;
   /** Whether asynchronous writes are delayed, and can hang, just as fsyncs do. If false, they take no time. */
   delaysWrites = false;
@@ -85,7 +85,7 @@ export class SimulatedDisk implements DiskBackend {
   > = new Set();
   #usedBytes = 0;
   readonly #faults: { fault: DiskFault; left: number }[] = [];
-  readonly #locks: Map<string, EventOwner | undefined> = new Map();
+  readonly #locks: Map<string, SimulatedEventOwner | undefined> = new Map();
   #hung: RegExp | undefined;
   #waiting: (() => void)[] = [];
 
@@ -102,7 +102,7 @@ export class SimulatedDisk implements DiskBackend {
    * The disk as one process sees it, while `owner` lives. `spend` is called with the number of
    * bytes whose I/O blocks the event loop.
    */
-  port(owner?: EventOwner, spend?: (bytes: number) => void): Disk {
+  port(owner?: SimulatedEventOwner, spend?: (bytes: number) => void): Disk {
     return new SimulatedDiskPort(this, owner, spend);
   }
 
@@ -144,7 +144,7 @@ export class SimulatedDisk implements DiskBackend {
    * A power cut. The seed decides whether unsynced data is kept, lost or torn. All processes on the
    * host must be dead. Their locks are released.
    */
-  crash(): CrashMode {
+  crash(): PowerCutDataLossMode {
     const mode = this.image.crash(this.#prng);
     this.#locks.clear();
     this.#usedBytes = sizeOf(this.image.root);
@@ -159,7 +159,7 @@ export class SimulatedDisk implements DiskBackend {
   }
 
   /** Releases the locks of a dead process. */
-  releaseLocks(owner: EventOwner): void {
+  releaseLocks(owner: SimulatedEventOwner): void {
     for (const [directory, holder] of this.#locks) {
       if (holder === owner) this.#locks.delete(directory);
     }
@@ -226,10 +226,10 @@ export class SimulatedDisk implements DiskBackend {
     return node;
   }
 
-  lookup(path: string): TreeNode | undefined {
-    let node: TreeNode = this.image.root;
+  lookup(path: string): FileSystemNode | undefined {
+    let node: FileSystemNode = this.image.root;
     for (const part of pathSegments(path)) {
-      const child: TreeNode | undefined =
+      const child: FileSystemNode | undefined =
         node.kind === 'directory' ? node.visible.get(this.image.spelling(node, part)) : undefined;
       if (child === undefined) return undefined;
       node = child;
@@ -305,7 +305,7 @@ export class SimulatedDisk implements DiskBackend {
   }
 
   /** Subtracts a deleted file or directory tree from the disk's used space. */
-  unlink(node: TreeNode): void {
+  unlink(node: FileSystemNode): void {
     if (node.kind === 'directory') {
       for (const child of node.visible.values()) this.unlink(child);
     } else if (node.linked) {
@@ -314,7 +314,7 @@ export class SimulatedDisk implements DiskBackend {
     }
   }
 
-  lock(directory: string, owner: EventOwner | undefined): { release(): void } {
+  lock(directory: string, owner: SimulatedEventOwner | undefined): { release(): void } {
     this.directory(directory);
     const key = pathSegments(directory).join('/');
     if (this.#locks.has(key)) {
@@ -334,7 +334,7 @@ export class SimulatedDisk implements DiskBackend {
   offLoop<Result>(
     kind: 'sync' | 'read',
     path: string,
-    owner: EventOwner | undefined,
+    owner: SimulatedEventOwner | undefined,
     work: () => Result,
   ): Promise<Result> {
     const scheduler = this.#scheduler;
@@ -374,7 +374,7 @@ export class SimulatedDisk implements DiskBackend {
 const faultAt = (code: DiskErrorCode, operation: DiskOperation, path: string): DiskError =>
   new DiskError(code, path, `${operation} of ${path} failed (simulated fault)`);
 
-function sizeOf(node: TreeNode): number {
+function sizeOf(node: FileSystemNode): number {
   if (node.kind === 'file') return node.linked ? node.visible.size : 0;
   let sum = 0;
   for (const child of node.visible.values()) sum += sizeOf(child);

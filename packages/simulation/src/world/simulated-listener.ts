@@ -3,9 +3,9 @@ import { ConnectionHolds } from '@relevo/base/connection-holds';
 import { messageOf } from '@relevo/base/errors';
 import { ANONYMOUS, RpcError } from '@relevo/base/ports';
 import type { Listener, CallContext, Route } from '@relevo/base/ports';
-import type { EventOwner } from './scheduler.ts';
+import type { SimulatedEventOwner } from './scheduler.ts';
 import type {
-  Acceptor,
+  ConnectionAcceptor,
   ConnectionEnd,
   NetworkHost,
   Packet,
@@ -17,17 +17,17 @@ import { isOperationalError, toRpcError, toWireError } from './wire-error.ts';
 
 type OpenPacket = Extract<Packet, { kind: 'open' }>;
 
-export interface ListenFacts {
+export interface SimulatedListenOptions {
   readonly port: number;
   readonly routes: readonly Route[];
   readonly name: string;
 }
 
-export class SimulatedListener implements Listener, Acceptor {
+export class SimulatedListener implements Listener, ConnectionAcceptor {
   readonly address: string;
   readonly network: SimulatedNetwork;
   readonly host: NetworkHost;
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
   readonly routes: ReadonlyMap<string, Route>;
   readonly name: string;
   readonly #port: number;
@@ -38,8 +38,8 @@ export class SimulatedListener implements Listener, Acceptor {
   constructor(
     network: SimulatedNetwork,
     host: NetworkHost,
-    owner: EventOwner,
-    { port, routes, name }: ListenFacts,
+    owner: SimulatedEventOwner,
+    { port, routes, name }: SimulatedListenOptions,
   ) {
     this.name = name;
     this.network = network;

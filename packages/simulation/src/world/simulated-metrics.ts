@@ -1,12 +1,12 @@
 /** An implementation of `Metrics` that keeps the values in memory, where checkers can read them. */
-import type { Counter, Gauge, Histogram, Measured, Metrics } from '@relevo/base/ports';
+import type { Counter, Gauge, Histogram, MetricMeasurement, Metrics } from '@relevo/base/ports';
 
 type Labels = Readonly<Record<string, string>>;
 
 export class SimulatedMetrics implements Metrics {
   /** The metrics' values by `name{label="value",…}`. A histogram has its number of observations. */
   readonly values: Map<string, number> = new Map();
-  readonly #measures = new Map<string, () => readonly Measured[]>();
+  readonly #measures = new Map<string, () => readonly MetricMeasurement[]>();
 
   counter(name: string, _help: string, labels?: Labels): Counter {
     return { add: (amount) => this.#add(keyOf(name, labels), amount) };
@@ -20,7 +20,7 @@ export class SimulatedMetrics implements Metrics {
     return { observe: () => this.#add(keyOf(name, labels), 1) };
   }
 
-  measure(name: string, _help: string, read: () => readonly Measured[]): void {
+  measure(name: string, _help: string, read: () => readonly MetricMeasurement[]): void {
     this.#measures.set(name, read);
   }
 

@@ -5,20 +5,25 @@
  * show them: a refusal, a reset, or silence.
  */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
-import type { ProbeResult } from '@relevo/base/ports';
-import { currentObserver } from './observer.ts';
+import type { ConnectionProbeResult } from '@relevo/base/ports';
+import { currentSimulationObserver } from './observer.ts';
 import type { Prng } from './prng.ts';
-import type { EventOwner, Scheduler } from './scheduler.ts';
+import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 import { SimulatedAddresses } from './simulated-addresses.ts';
 import { Connection, PacketQueue, NetworkLink, NetworkHost } from './simulated-connection.ts';
-import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-connection.ts';
+import type {
+  ConnectionAcceptor,
+  ConnectionEnd,
+  NetworkLinkProfile,
+  Packet,
+} from './simulated-connection.ts';
 
 /** A gRPC server disconnects a paused client after `keepaliveMs` times this, as its ping goes unanswered. */
 const PAUSED_KEEPALIVES = 1.5;
 /** A call can ask to keep a silent connection open past its keepalive timeout. That is rechecked at this interval. */
 const HOLD_CHECK_MS = 500;
 
-export const DEFAULT_LINK: LinkProfile = {
+export const DEFAULT_NETWORK_LINK: NetworkLinkProfile = {
   minMs: 0.05,
   meanMs: 0.1,
   tailChance: 0,
@@ -28,9 +33,9 @@ export const DEFAULT_LINK: LinkProfile = {
 };
 
 export interface NetworkOptions {
-  readonly scheduler: Scheduler;
+  readonly scheduler: VirtualTimeScheduler;
   readonly prng: Prng;
-  readonly profile?: LinkProfile;
+  readonly profile?: NetworkLinkProfile;
   /** Bytes of a stream that can be in flight before the receiver has taken them. Default: 1 MiB. */
   readonly windowBytes?: number;
   /** With more queued bytes than this, `send` returns false. Default: 1 MiB. */
@@ -58,7 +63,7 @@ const LOOKUP_MS = 1;
 /** The process that opens a connection. */
 interface Caller {
   readonly host: NetworkHost;
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
 }
 
 interface DialOptions {
@@ -69,7 +74,7 @@ interface DialOptions {
   readonly ip?: string;
 }
 
-type DialFailure = Exclude<ProbeResult, 'accepted'>;
+type DialFailure = Exclude<ConnectionProbeResult, 'accepted'>;
 
 export const DIAL_FAILURES: Readonly<Record<DialFailure, string>> = {
   refused: 'connection refused',
@@ -87,7 +92,7 @@ export type DialResult =
   | { readonly kind: DialFailure };
 
 export class SimulatedNetwork {
-  readonly scheduler: Scheduler;
+  readonly scheduler: VirtualTimeScheduler;
   readonly prng: Prng;
   readonly addresses: SimulatedAddresses;
   readonly windowBytes: number;
@@ -101,7 +106,7 @@ export class SimulatedNetwork {
   overhear: ((from: string, to: string, packet: Packet) => void) | undefined;
   /** New calls whose path matches are never served. */
   stalledCalls: RegExp | undefined;
-  #profile: LinkProfile;
+  #profile: NetworkLinkProfile;
   readonly #laneCount: number;
   readonly #hosts: Map<string, NetworkHost> = new Map();
   readonly #links: Map<string, NetworkLink> = new Map();
@@ -111,7 +116,7 @@ export class SimulatedNetwork {
     this.scheduler = options.scheduler;
     this.prng = options.prng;
     this.addresses = new SimulatedAddresses(this.scheduler, this.prng.split('addresses'));
-    this.#profile = options.profile ?? DEFAULT_LINK;
+    this.#profile = options.profile ?? DEFAULT_NETWORK_LINK;
     this.windowBytes = options.windowBytes ?? 2 ** 20;
     this.bufferBytesMax = options.bufferBytesMax ?? 2 ** 20;
     this.messageBytesMax = options.messageBytesMax ?? RPC_MESSAGE_BYTES_MAX;
@@ -156,7 +161,7 @@ export class SimulatedNetwork {
   }
 
   /** Sets the delays and fault rates of every link, also of future ones. */
-  setProfile(profile: LinkProfile): void {
+  setProfile(profile: NetworkLinkProfile): void {
     this.#profile = profile;
     for (const link of this.#links.values()) link.profile = profile;
   }
@@ -168,7 +173,7 @@ export class SimulatedNetwork {
     const link = this.link(this.host(from), this.host(to));
     if (link.blocked === blocked) return;
     link.blocked = blocked;
-    currentObserver()?.note(
+    currentSimulationObserver()?.note(
       this.scheduler.nowMs,
       blocked ? 'cut' : 'mended',
       'network',
@@ -190,7 +195,7 @@ export class SimulatedNetwork {
   /** Unblocks every link. */
   heal(): void {
     for (const link of this.#links.values()) link.blocked = false;
-    currentObserver()?.note(this.scheduler.nowMs, 'mended', 'network', 'all links');
+    currentSimulationObserver()?.note(this.scheduler.nowMs, 'mended', 'network', 'all links');
     this.#linksChanged();
   }
 
@@ -211,7 +216,7 @@ export class SimulatedNetwork {
   /**
    * The process died. If its host still runs, the connections are reset; otherwise they go silent.
    */
-  processDied(owner: EventOwner, hostAlive: boolean): void {
+  processDied(owner: SimulatedEventOwner, hostAlive: boolean): void {
     const host = this.host(owner.host);
     for (const [port, listener] of host.listeners) {
       if (listener.owner === owner) host.listeners.delete(port);
@@ -228,7 +233,7 @@ export class SimulatedNetwork {
   }
 
   /** Makes gRPC servers close their connections to a paused client if it stays paused past their ping timeout. */
-  processPaused(owner: EventOwner, isStillPaused: () => boolean): void {
+  processPaused(owner: SimulatedEventOwner, isStillPaused: () => boolean): void {
     for (const { client, server } of this.#connections) {
       if (client.owner === owner && server.handler?.holds !== undefined)
         this.#closeIfSilent(server, PAUSED_KEEPALIVES * this.keepaliveMs, isStillPaused);
@@ -301,7 +306,7 @@ export class SimulatedNetwork {
   }
 
   /** Finds out whether anybody listens, and leaves no connection open. */
-  probe(from: Caller, address: string, options: DialOptions): Promise<ProbeResult> {
+  probe(from: Caller, address: string, options: DialOptions): Promise<ConnectionProbeResult> {
     return new Promise((resolve) =>
       this.#dial(from, address, options, (found) =>
         resolve(typeof found === 'string' ? found : 'accepted'),
@@ -313,19 +318,19 @@ export class SimulatedNetwork {
     from: Caller,
     address: string,
     options: DialOptions,
-    done: (found: Acceptor | DialFailure) => void,
+    done: (found: ConnectionAcceptor | DialFailure) => void,
   ): void {
     const { scheduler, addresses } = this;
     const { name, port } = parseAddress(address);
     const unanswered = new Set<string>();
     let settled = false;
-    const settle = (found: Acceptor | DialFailure): void => {
+    const settle = (found: ConnectionAcceptor | DialFailure): void => {
       if (settled) return;
       settled = true;
       scheduler.cancel(timeout);
       done(found);
     };
-    const facts = (kind: string, owner?: EventOwner) => ({ kind, target: address, owner });
+    const facts = (kind: string, owner?: SimulatedEventOwner) => ({ kind, target: address, owner });
     const timeout = scheduler.after(
       1000 * options.timeoutMs,
       facts('dial-timeout', from.owner),
@@ -368,7 +373,7 @@ export class SimulatedNetwork {
     resolve();
   }
 
-  #establish(from: Caller, listener: Acceptor, address: string): ConnectionEnd {
+  #establish(from: Caller, listener: ConnectionAcceptor, address: string): ConnectionEnd {
     const connection = new Connection({
       client: from.owner,
       server: listener.owner,

@@ -17,7 +17,7 @@ import type {
 } from '@relevo/base/ports';
 import { ThreadBudget } from '@relevo/base/thread-budget';
 import type { Prng } from './prng.ts';
-import type { EventOwner, Scheduler } from './scheduler.ts';
+import type { SimulatedEventOwner, VirtualTimeScheduler } from './scheduler.ts';
 import { simulatedCryptography } from './simulated-cryptography.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedMetrics } from './simulated-metrics.ts';
@@ -26,12 +26,12 @@ import { SimulatedSockets } from './simulated-sockets.ts';
 import { SimulatedTransport } from './simulated-transport.ts';
 
 export interface ProcessDeps {
-  readonly scheduler: Scheduler;
+  readonly scheduler: VirtualTimeScheduler;
   readonly network: SimulatedNetwork;
   readonly prng: Prng;
   readonly crc32c: Crc32c;
   readonly hmacSha256: HmacSha256;
-  readonly logger: (owner: EventOwner, clock: Clock) => Logger;
+  readonly logger: (owner: SimulatedEventOwner, clock: Clock) => Logger;
   readonly timerSlackUs?: number | undefined;
   readonly count: (what: string) => void;
   readonly note: (kind: string, target: string, text: string) => void;
@@ -77,7 +77,7 @@ export class SimulatedProcess {
   cpuNsPerByte = 0;
   metrics: SimulatedMetrics = new SimulatedMetrics();
   readonly #deps: ProcessDeps;
-  #owner: EventOwner | undefined;
+  #owner: SimulatedEventOwner | undefined;
   #incarnation = 0;
   #resumes = 0;
 
@@ -89,7 +89,7 @@ export class SimulatedProcess {
   }
 
   /** The latest incarnation of this process, which owns its events. */
-  get owner(): EventOwner | undefined {
+  get owner(): SimulatedEventOwner | undefined {
     return this.#owner;
   }
 
@@ -109,7 +109,7 @@ export class SimulatedProcess {
   /** Starts a new incarnation and calls `main` in a separate event. The process must be dead. */
   boot(main: (ports: Ports) => void): void {
     assert(!this.alive, 'only a process that is not running can boot', { process: this.name });
-    const owner: EventOwner = {
+    const owner: SimulatedEventOwner = {
       name: this.name,
       host: this.name,
       alive: true,
@@ -184,7 +184,7 @@ export class SimulatedProcess {
     this.resume();
   }
 
-  #ports(owner: EventOwner): Ports {
+  #ports(owner: SimulatedEventOwner): Ports {
     const { network, prng, crc32c, hmacSha256, logger } = this.#deps;
     const clock = this.#makeClock(owner);
     const timers = this.#makeTimers(owner);
@@ -210,12 +210,12 @@ export class SimulatedProcess {
     };
   }
 
-  #spend(owner: EventOwner, bytes: number): void {
+  #spend(owner: SimulatedEventOwner, bytes: number): void {
     if (this.cpuNsPerByte > 0)
       this.#deps.scheduler.spendCpuTime(owner, (bytes * this.cpuNsPerByte) / 1_000);
   }
 
-  #makeClock(owner: EventOwner): Clock {
+  #makeClock(owner: SimulatedEventOwner): Clock {
     const { scheduler } = this.#deps;
     const nowUs = (): number => Math.max(scheduler.nowUs, owner.busyUntilUs ?? 0);
     return {
@@ -224,7 +224,7 @@ export class SimulatedProcess {
     };
   }
 
-  #makeTimers(owner: EventOwner): Timers {
+  #makeTimers(owner: SimulatedEventOwner): Timers {
     const { scheduler, timerSlackUs = TIMER_SLACK_US } = this.#deps;
     const slack = this.#deps.prng.split(`${this.name}/${this.#incarnation}/timers`);
     const timer = { kind: 'timer', target: this.name, owner };

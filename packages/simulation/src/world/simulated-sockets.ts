@@ -6,9 +6,9 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { Listener, Socket, SocketEvents, SocketHandler, Sockets } from '@relevo/base/ports';
-import type { EventOwner } from './scheduler.ts';
+import type { SimulatedEventOwner } from './scheduler.ts';
 import type {
-  Acceptor,
+  ConnectionAcceptor,
   ConnectionEnd,
   NetworkHost,
   Packet,
@@ -32,14 +32,14 @@ interface Place {
   readonly network: SimulatedNetwork;
   readonly host: NetworkHost;
   /** The process that owns the sockets. They get no more events once it has ended. */
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
 }
 
 /** The sockets of one process on `host`, while `owner` lives. */
 export class SimulatedSockets implements Sockets {
   readonly #place: Place;
 
-  constructor(network: SimulatedNetwork, host: NetworkHost, owner: EventOwner) {
+  constructor(network: SimulatedNetwork, host: NetworkHost, owner: SimulatedEventOwner) {
     this.#place = { network, host, owner };
   }
 
@@ -77,14 +77,14 @@ export class SimulatedSockets implements Sockets {
   }
 }
 
-function assertAlive(owner: EventOwner): void {
+function assertAlive(owner: SimulatedEventOwner): void {
   assert(owner.alive, 'a dead process does not use the network', { process: owner.name });
 }
 
-class SocketListener implements Listener, Acceptor {
+class SocketListener implements Listener, ConnectionAcceptor {
   readonly address: string;
   readonly host: NetworkHost;
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
   readonly #place: Place;
   readonly #port: number;
   readonly #handler: SocketHandler;
@@ -144,7 +144,7 @@ class SimulatedSocket implements Socket, PacketHandler {
   readonly isProxied = false;
   readonly origin: Socket['origin'];
   readonly #network: SimulatedNetwork;
-  readonly #owner: EventOwner;
+  readonly #owner: SimulatedEventOwner;
   readonly #end: ConnectionEnd;
   readonly #released: () => void;
   #events: SocketEvents | undefined;

@@ -9,17 +9,17 @@ import type {
   ByteRange,
   ObjectStore,
   StoredObject,
-  StoreErrorCode,
+  ObjectStoreErrorCode,
 } from '@relevo/base/object-store';
 import type { Prng } from './prng.ts';
-import type { EventOwner } from './scheduler.ts';
+import type { SimulatedEventOwner } from './scheduler.ts';
 import type { World } from './world.ts';
 
-export const STORE_LOCATION = 's3://simulated/relevo';
+export const SIMULATED_BUCKET_URL = 's3://simulated/relevo';
 const KEY = /^[a-z0-9-]+(\/[a-z0-9-]+)*$/;
 const PAGE_KEYS_MAX = 50;
 
-export interface StoreRequest {
+export interface SimulatedObjectStoreRequest {
   readonly host: string;
   readonly operation: 'put' | 'get' | 'list' | 'delete';
   /** The object's key, or the folder for a `list` request. */
@@ -27,16 +27,16 @@ export interface StoreRequest {
 }
 
 /** The planned result and timing of a request to the object store. Delays count from when it was sent. */
-export interface Outcome {
+export interface ObjectStoreRequestOutcome {
   /** The delay until the request takes effect, even if it has failed by then. Undefined if it never does. */
   readonly effectMs?: number;
   readonly answerMs: number;
-  readonly error?: StoreErrorCode;
+  readonly error?: ObjectStoreErrorCode;
   /** A read returns one wrong bit. */
   readonly isGarbled?: boolean;
 }
 
-export interface StoreFaults {
+export interface ObjectStoreFaultRates {
   /** The mean response time of the object store. */
   readonly latencyMs: number;
   /** The probability that a request fails without an effect. */
@@ -51,7 +51,7 @@ export interface StoreFaults {
   readonly lateMaxMs: number;
 }
 
-export const HEALTHY_STORE: StoreFaults = {
+export const NO_OBJECT_STORE_FAULTS: ObjectStoreFaultRates = {
   latencyMs: 5,
   failureChance: 0,
   lostAnswerChance: 0,
@@ -59,7 +59,7 @@ export const HEALTHY_STORE: StoreFaults = {
   lateMaxMs: 5_000,
 };
 
-export const drawStoreFaults = (prng: Prng): StoreFaults => ({
+export const drawObjectStoreFaults = (prng: Prng): ObjectStoreFaultRates => ({
   latencyMs: prng.pick([2, 10, 100]),
   failureChance: prng.pick([0, 0.02, 0.2]),
   lostAnswerChance: prng.pick([0.02, 0.2]),
@@ -67,18 +67,18 @@ export const drawStoreFaults = (prng: Prng): StoreFaults => ({
   lateMaxMs: prng.pick([300, 5_000]),
 });
 
-export class SimulatedStore {
+export class SimulatedObjectStore {
   readonly objects: Map<string, Uint8Array> = new Map();
   /** The number of requests so far, by operation. Each page of a listing counts as one. */
-  readonly requests: Record<StoreRequest['operation'], number> = {
+  readonly requests: Record<SimulatedObjectStoreRequest['operation'], number> = {
     put: 0,
     get: 0,
     list: 0,
     delete: 0,
   };
   /** Called just before a request takes effect. */
-  readonly listeners: Set<(request: StoreRequest) => void> = new Set();
-  faults: StoreFaults = HEALTHY_STORE;
+  readonly listeners: Set<(request: SimulatedObjectStoreRequest) => void> = new Set();
+  faults: ObjectStoreFaultRates = NO_OBJECT_STORE_FAULTS;
   /** If true, overwriting an existing object fails with REFUSED, as in a bucket with object lock. */
   refusesReplacing = false;
   /** Selects the objects whose deletion fails with REFUSED. */
@@ -87,7 +87,9 @@ export class SimulatedStore {
   pending = 0;
   readonly #world: World;
   readonly #prng: Prng;
-  readonly #rules = new Set<(request: StoreRequest) => Outcome | undefined>();
+  readonly #rules = new Set<
+    (request: SimulatedObjectStoreRequest) => ObjectStoreRequestOutcome | undefined
+  >();
 
   constructor(world: World) {
     this.#world = world;
@@ -106,13 +108,18 @@ export class SimulatedStore {
   }
 
   /** Lets `rule` decide the outcome of new requests, until the returned function is called. */
-  intercept(rule: (request: StoreRequest) => Outcome | undefined): () => void {
+  intercept(
+    rule: (request: SimulatedObjectStoreRequest) => ObjectStoreRequestOutcome | undefined,
+  ): () => void {
     this.#rules.add(rule);
     return () => void this.#rules.delete(rule);
   }
 
   /** Fails the requests of `host`, or of all hosts, until the returned function is called. */
-  outage({ host, ...outcome }: Partial<Outcome> & { host?: string | undefined } = {}): () => void {
+  outage({
+    host,
+    ...outcome
+  }: Partial<ObjectStoreRequestOutcome> & { host?: string | undefined } = {}): () => void {
     return this.intercept((request) =>
       host === undefined || host === request.host
         ? { answerMs: 20, error: 'UNAVAILABLE', ...outcome }
@@ -121,7 +128,10 @@ export class SimulatedStore {
   }
 
   /** Applies these fault rates to the requests that `isHit` selects, until the returned function is called. */
-  degrade(faults: StoreFaults, isHit: (request: StoreRequest) => boolean): () => void {
+  degrade(
+    faults: ObjectStoreFaultRates,
+    isHit: (request: SimulatedObjectStoreRequest) => boolean,
+  ): () => void {
     return this.intercept((request) => (isHit(request) ? this.#drawOutcome(faults) : undefined));
   }
 
@@ -129,7 +139,7 @@ export class SimulatedStore {
   port(host: string): ObjectStore {
     const owner = defined(this.#world.process(host).owner, 'the process has booted');
     return {
-      location: STORE_LOCATION,
+      location: SIMULATED_BUCKET_URL,
       put: async (key, parts) => {
         assert(KEY.test(key), 'a key has only the allowed characters', { key });
         // Copy the buffers as late as possible, to catch callers that reuse them before the call
@@ -154,7 +164,7 @@ export class SimulatedStore {
   }
 
   /** A listing is not a snapshot: it may or may not have the objects that are written or deleted meanwhile. */
-  async *#list(owner: EventOwner, folder: string): AsyncIterable<readonly StoredObject[]> {
+  async *#list(owner: SimulatedEventOwner, folder: string): AsyncIterable<readonly StoredObject[]> {
     assert(folder === '' || folder.endsWith('/'), 'a folder ends with a slash', { folder });
     const ranks = new Map<string, number>();
     let reached = 0;
@@ -174,10 +184,10 @@ export class SimulatedStore {
   }
 
   #call<Result>(
-    owner: EventOwner,
-    operation: StoreRequest['operation'],
+    owner: SimulatedEventOwner,
+    operation: SimulatedObjectStoreRequest['operation'],
     key: string,
-    effect: (outcome: Outcome) => Result,
+    effect: (outcome: ObjectStoreRequestOutcome) => Result,
   ): Promise<Result | undefined> {
     const { scheduler } = this.#world;
     const request = { host: owner.host, operation, key };
@@ -208,12 +218,12 @@ export class SimulatedStore {
     });
   }
 
-  #isLocked({ operation, key }: StoreRequest): boolean {
+  #isLocked({ operation, key }: SimulatedObjectStoreRequest): boolean {
     if (operation === 'put') return this.refusesReplacing && this.objects.has(key);
     return operation === 'delete' && this.undeletable(key);
   }
 
-  #outcomeOf(request: StoreRequest): Outcome {
+  #outcomeOf(request: SimulatedObjectStoreRequest): ObjectStoreRequestOutcome {
     for (const rule of this.#rules) {
       const outcome = rule(request);
       if (outcome !== undefined) return outcome;
@@ -221,7 +231,7 @@ export class SimulatedStore {
     return this.#drawOutcome(this.faults);
   }
 
-  #drawOutcome(faults: StoreFaults): Outcome {
+  #drawOutcome(faults: ObjectStoreFaultRates): ObjectStoreRequestOutcome {
     const { latencyMs, failureChance, lostAnswerChance, stallChance, lateMaxMs } = faults;
     const prng = this.#prng;
     const lateMs = (chance: number): number =>
@@ -247,5 +257,9 @@ function read(key: string, bytes: Uint8Array | undefined, range?: ByteRange): Ui
 const flipped = (bytes: Uint8Array, position: number): Uint8Array =>
   bytes.with(position, defined(bytes.at(position), 'the damage is inside the object') ^ 1);
 
-const failure = (code: StoreErrorCode, key: string, what: string, isLocked = false): StoreError =>
-  new StoreError(code, `${STORE_LOCATION}/${key}: ${what}`, { isLocked });
+const failure = (
+  code: ObjectStoreErrorCode,
+  key: string,
+  what: string,
+  isLocked = false,
+): StoreError => new StoreError(code, `${SIMULATED_BUCKET_URL}/${key}: ${what}`, { isLocked });

@@ -8,18 +8,18 @@
  */
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
-import { currentObserver } from './observer.ts';
+import { currentSimulationObserver } from './observer.ts';
 import type { ConnectionEnd, Packet } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
-import type { EventOwner } from './scheduler.ts';
+import type { SimulatedEventOwner } from './scheduler.ts';
 
 type Arrival =
   | { readonly kind: 'message'; readonly body: Uint8Array }
   | { readonly kind: 'last'; readonly error: RpcError | undefined };
 
-export interface StreamOptions<In, Out> {
+export interface SimulatedStreamOptions<In, Out> {
   readonly network: SimulatedNetwork;
-  readonly owner: EventOwner;
+  readonly owner: SimulatedEventOwner;
   readonly id: number;
   readonly label: string;
   readonly encoder: Codec<Out>;
@@ -38,7 +38,7 @@ export interface StreamOptions<In, Out> {
 }
 
 export class SimulatedStream<In, Out> implements MessageStream<Out> {
-  readonly #options: StreamOptions<In, Out>;
+  readonly #options: SimulatedStreamOptions<In, Out>;
   events: StreamEvents<In> | undefined;
   #end: ConnectionEnd | undefined;
   #outbox: Uint8Array[] = [];
@@ -58,7 +58,7 @@ export class SimulatedStream<In, Out> implements MessageStream<Out> {
   #lastSeen = false;
   #finished = false;
 
-  constructor(options: StreamOptions<In, Out>) {
+  constructor(options: SimulatedStreamOptions<In, Out>) {
     this.#options = options;
   }
 
@@ -223,7 +223,7 @@ export class SimulatedStream<In, Out> implements MessageStream<Out> {
     let message: In;
     try {
       message = this.#options.decoder.decode(body);
-      currentObserver()?.received(message);
+      currentSimulationObserver()?.received(message);
     } catch (error) {
       this.cancel(this.#options.undecodable(error));
       return;

@@ -6,19 +6,19 @@ import type {
   CallOptions,
   Channel,
   Codec,
-  ExpectedCluster,
+  ExpectedClusterIdLookup,
   Listener,
   MessageStream,
   Method,
-  ProbeResult,
+  ConnectionProbeResult,
   Route,
   StreamEvents,
   Transport,
 } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { Login } from '@relevo/client/internal';
-import { currentObserver } from './observer.ts';
-import type { EventOwner } from './scheduler.ts';
+import { currentSimulationObserver } from './observer.ts';
+import type { SimulatedEventOwner } from './scheduler.ts';
 import type { ConnectionEnd, NetworkHost, Packet, PacketHandler } from './simulated-connection.ts';
 import { SimulatedListener } from './simulated-listener.ts';
 import { DIAL_FAILURES, parseAddress } from './simulated-network.ts';
@@ -33,16 +33,16 @@ const SILENCE_MS = 500;
 export class SimulatedTransport implements Transport {
   readonly #network: SimulatedNetwork;
   readonly #host: NetworkHost;
-  readonly #owner: EventOwner;
+  readonly #owner: SimulatedEventOwner;
 
-  constructor(network: SimulatedNetwork, host: NetworkHost, owner: EventOwner) {
+  constructor(network: SimulatedNetwork, host: NetworkHost, owner: SimulatedEventOwner) {
     this.#network = network;
     this.#host = host;
     this.#owner = owner;
   }
 
   /** Opens a channel. Unlike the real transport, it does not check that the peer is in the expected cluster. */
-  dial(address: string, _expected?: ExpectedCluster, login?: Login): Channel {
+  dial(address: string, _expected?: ExpectedClusterIdLookup, login?: Login): Channel {
     assertAlive(this.#owner);
     parseAddress(address);
     return new SimulatedChannel(this.#network, this.#host, this.#owner, address, login);
@@ -68,13 +68,13 @@ export class SimulatedTransport implements Transport {
     return Promise.resolve(listener);
   }
 
-  probe(address: string, timeoutMs: number): Promise<ProbeResult> {
+  probe(address: string, timeoutMs: number): Promise<ConnectionProbeResult> {
     assertAlive(this.#owner);
     return this.#network.probe({ host: this.#host, owner: this.#owner }, address, { timeoutMs });
   }
 }
 
-function assertAlive(owner: EventOwner): void {
+function assertAlive(owner: SimulatedEventOwner): void {
   assert(owner.alive, 'a dead process does not use the network', { process: owner.name });
 }
 
@@ -99,7 +99,7 @@ class SimulatedChannel implements Channel, PacketHandler {
   expectedNode?: () => string | undefined;
   readonly #network: SimulatedNetwork;
   readonly #host: NetworkHost;
-  readonly #owner: EventOwner;
+  readonly #owner: SimulatedEventOwner;
   readonly #authorize: ReturnType<Login> | undefined;
   #end: ConnectionEnd | undefined;
   /** The name of the node at the other end of each connection. */
@@ -122,7 +122,7 @@ class SimulatedChannel implements Channel, PacketHandler {
   constructor(
     network: SimulatedNetwork,
     host: NetworkHost,
-    owner: EventOwner,
+    owner: SimulatedEventOwner,
     address: string,
     login?: Login,
   ) {
@@ -220,7 +220,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     else if (packet.kind === 'credit') entry?.stream.onCredit(packet.bytes);
     else if (packet.kind === 'status') {
       this.#answers.get(packet.stream)?.(packet.body);
-      currentObserver()?.received(packet.error);
+      currentSimulationObserver()?.received(packet.error);
       entry?.stream.onLast(packet.error && fromWireError(packet.error));
     } else if (packet.kind === 'goaway') this.#end = undefined;
   }
@@ -328,7 +328,7 @@ class SimulatedChannel implements Channel, PacketHandler {
     if (this.#watched === end) this.#watched = undefined;
   }
 
-  #probe(ip: string): Promise<ProbeResult> {
+  #probe(ip: string): Promise<ConnectionProbeResult> {
     const from = { host: this.#host, owner: this.#owner };
     return this.#network.probe(from, this.address, { ip, timeoutMs: SILENCE_MS });
   }
@@ -387,7 +387,7 @@ function resolveWith<Response>(
   }
   try {
     const response = method.response.decode(body);
-    currentObserver()?.received(response);
+    currentSimulationObserver()?.received(response);
     resolve(response);
   } catch (error) {
     reject(new RpcError('INTERNAL', `the answer cannot be decoded: ${String(error)}`));

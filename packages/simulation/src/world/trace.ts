@@ -29,7 +29,7 @@ export function bytesHash(bytes: Uint8Array): number {
   return hash;
 }
 
-export interface TraceLine {
+export interface SimulationTraceLine {
   readonly timeUs: number;
   readonly kind: string;
   readonly target: string;
@@ -39,11 +39,11 @@ export interface TraceLine {
 /** Lines kept for the transcript of a failure. */
 export const TRANSCRIPT_LINES_MAX = 4_096;
 
-export class Trace {
+export class SimulationEventTrace {
   #high = 0x9e3779b9 | 0;
   #low = 0x85ebca6b | 0;
   #events = 0;
-  readonly #lines: (TraceLine | undefined)[] = [];
+  readonly #lines: (SimulationTraceLine | undefined)[] = [];
   #next = 0;
 
   get events(): number {

@@ -13,17 +13,17 @@ import { createHmac } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, HmacSha256, LogFields, Logger, Ports } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
-import { currentObserver } from './observer.ts';
+import { currentSimulationObserver } from './observer.ts';
 import { Prng } from './prng.ts';
-import { runLoop } from './run-loop.ts';
-import { Scheduler } from './scheduler.ts';
-import type { EventOwner } from './scheduler.ts';
+import { runSimulationLoop } from './run-loop.ts';
+import { VirtualTimeScheduler } from './scheduler.ts';
+import type { SimulatedEventOwner } from './scheduler.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import type { DiskLatency } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import type { NetworkOptions } from './simulated-network.ts';
 import { SimulatedProcess } from './simulated-process.ts';
-import { Trace } from './trace.ts';
+import { SimulationEventTrace } from './trace.ts';
 
 /** The real HMAC, which a simulation can use because it is deterministic. */
 const hmacSha256: HmacSha256 = (key, bytes) => createHmac('sha256', key).update(bytes).digest();
@@ -56,7 +56,7 @@ export interface WorldOptions {
 }
 
 /** What the workloads and the checkers of a run count. */
-export interface RunCounters {
+export interface SimulationRunCounters {
   acknowledged: number;
   unknown: number;
   failed: number;
@@ -82,12 +82,12 @@ export class SimulationFailure extends Error {
   }
 }
 
-export interface CutDirections {
+export interface NetworkCutDirections {
   readonly out: boolean;
   readonly into: boolean;
 }
 
-const BOTH: CutDirections = { out: true, into: true };
+const BOTH: NetworkCutDirections = { out: true, into: true };
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 /** Debug messages that are output at any log level, because faults wait for them or checkers count them. */
 const ALWAYS_HEARD: ReadonlySet<string> = new Set(['in-sync set grown', 'in-sync set shrunk']);
@@ -103,11 +103,11 @@ const POLL_MS = 5;
 export class World {
   readonly seed: string;
   readonly prng: Prng;
-  readonly trace: Trace = new Trace();
-  readonly scheduler: Scheduler;
+  readonly trace: SimulationEventTrace = new SimulationEventTrace();
+  readonly scheduler: VirtualTimeScheduler;
   readonly network: SimulatedNetwork;
   readonly logListeners: Set<(line: LogLine) => void> = new Set();
-  readonly tally: RunCounters = {
+  readonly tally: SimulationRunCounters = {
     acknowledged: 0,
     unknown: 0,
     failed: 0,
@@ -130,7 +130,7 @@ export class World {
     this.seed = String(options.seed);
     if (options.onLog !== undefined) this.logListeners.add(options.onLog);
     this.prng = new Prng(options.seed);
-    this.scheduler = new Scheduler(this.prng.split('scheduler'), this.trace);
+    this.scheduler = new VirtualTimeScheduler(this.prng.split('scheduler'), this.trace);
     this.network = new SimulatedNetwork({
       ...options.network,
       scheduler: this.scheduler,
@@ -175,7 +175,11 @@ export class World {
   }
 
   /** Blocks the links `out` of a host to `others`, `into` it, or both. Returns a function that unblocks them. */
-  cut(host: string, others: readonly string[], { out, into }: CutDirections = BOTH): () => void {
+  cut(
+    host: string,
+    others: readonly string[],
+    { out, into }: NetworkCutDirections = BOTH,
+  ): () => void {
     const set = (isBlocked: boolean): void => {
       for (const other of others.filter((each) => each !== host)) {
         if (out) this.network.setBlocked(host, other, isBlocked);
@@ -207,7 +211,7 @@ export class World {
         (error: unknown) => this.fail(error),
       );
     };
-    await runLoop({
+    await runSimulationLoop({
       scheduler: this.scheduler,
       limitUs: 1000 * (this.#options.limitMs ?? 3_600_000),
       done: () => outcome !== undefined || this.#failure !== undefined,
@@ -281,7 +285,7 @@ export class World {
   /** Adds a line to the run's transcript, and to the hash that checks whether the run is deterministic. */
   note(kind: string, target: string, text: string): void {
     this.trace.note(this.scheduler.nowUs, kind, target, text);
-    currentObserver()?.note(this.nowMs, kind, target, text);
+    currentSimulationObserver()?.note(this.nowMs, kind, target, text);
   }
 
   #makeProcess(name: string): SimulatedProcess {
@@ -300,7 +304,7 @@ export class World {
       crc32c,
       hmacSha256,
       timerSlackUs: this.#options.timerSlackUs,
-      logger: (owner: EventOwner, clock: Clock) => this.#logger(owner, clock, {}),
+      logger: (owner: SimulatedEventOwner, clock: Clock) => this.#logger(owner, clock, {}),
       count: (what: string) => this.count(what),
       note: (kind: string, target: string, text: string) => this.note(kind, target, text),
     };
@@ -310,15 +314,15 @@ export class World {
     });
   }
 
-  #logger(owner: EventOwner, clock: Clock, bound: LogFields): Logger {
+  #logger(owner: SimulatedEventOwner, clock: Clock, bound: LogFields): Logger {
     const lowest = LEVELS.indexOf(this.#options.logLevel ?? 'info');
     const log =
       (level: LogLevel) =>
       (event: string, fields: LogFields = {}) => {
         if (LEVELS.indexOf(level) < lowest && !ALWAYS_HEARD.has(event)) return;
         const all = { ...bound, ...fields };
-        this.note(level, owner.name, `${event} ${printFields(all)}`);
-        if (BUGS.has(event)) this.fail(new Error(printFields(all)));
+        this.note(level, owner.name, `${event} ${formatTranscriptFields(all)}`);
+        if (BUGS.has(event)) this.fail(new Error(formatTranscriptFields(all)));
         const line = {
           timeMs: this.nowMs,
           process: owner.name,
@@ -339,7 +343,7 @@ export class World {
 }
 
 /** Formats log fields for the transcript, as in `topic=orders partition=3`. */
-export function printFields(fields: LogFields): string {
+export function formatTranscriptFields(fields: LogFields): string {
   const print = (value: unknown): string => {
     if (value instanceof Error) return `${value.name}: ${value.message}`;
     if (typeof value === 'object' && value !== null) return JSON.stringify(value, safely);

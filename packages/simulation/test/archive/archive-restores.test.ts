@@ -1,8 +1,8 @@
 /** What a restore does about the clients and the settings of the cluster before it. */
-import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
+import { KAFKA_PRODUCER_RULES } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
-import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
+import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { expect, test } from 'vitest';
@@ -103,7 +103,7 @@ test.each([
 
 /** Hands a Kafka client's or a service's batch to the leader, and returns the outcome's code. */
 function append(stage: Stage, topic: string, producerId: number, kind?: 'kafka' | 'relay') {
-  const producerRules = kind && { kafka: KAFKA_PRODUCER, relay: RELAY_PRODUCER }[kind];
+  const producerRules = kind && { kafka: KAFKA_PRODUCER_RULES, relay: RELAY_PRODUCER_RULES }[kind];
   const builder = new BatchBuilder(100);
   builder.append(null, '0', NO_HEADERS, 0);
   const batch = builder.build({ producerId, producerEpoch: 0, baseSequence: 0 }, crc32c);

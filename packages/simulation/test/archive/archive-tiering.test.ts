@@ -1,6 +1,6 @@
 /** Tiered storage. The numbers in brackets are the reports of these bugs in other systems. */
-import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
-import { HEALTHY_STORE } from '@relevo/simulation/simulated-store';
+import { KAFKA_PRODUCER_RULES } from '@relevo/kafka-server/producer-rules';
+import { NO_OBJECT_STORE_FAULTS } from '@relevo/simulation/simulated-store';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
@@ -160,7 +160,7 @@ test('while the store is down, writes go on, the disk keeps them, and readers wa
     expect(await readAt(stage, 50)).toMatchObject({ kind: 'records' });
     expect((await stage.backups.status()).problems.join()).toContain('t-0 cannot be archived');
     end();
-    stage.store.faults = { ...HEALTHY_STORE, failureChance: 0.2 };
+    stage.store.faults = { ...NO_OBJECT_STORE_FAULTS, failureChance: 0.2 };
     expect(await reading).toEqual(numbers(0, 150));
   }));
 
@@ -258,7 +258,7 @@ test('a restored topic knows the repeat of a batch that has left the disk', () =
       acks: -1,
       leaderEpoch: -1,
       timeoutMs: 1000,
-      producerRules: KAFKA_PRODUCER,
+      producerRules: KAFKA_PRODUCER_RULES,
     } as const;
     const outcome = await new Promise((done) => io.append(at, batches, options, done));
     expect(outcome).toMatchObject({ kind: 'appended', baseOffset: 5 });

@@ -14,7 +14,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { endOffsetOf } from '@relevo/record/validate';
 import type { KafkaClient } from '@relevo/simulation/kafka/kafka-client';
 import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED, numbers } from '../stages/archive-stage.ts';
@@ -35,7 +35,7 @@ function withKafka(
   const world = new World({ seed: 1, limitMs: 120_000 });
   const stage = new Stage(
     world,
-    new SimulatedStore(world),
+    new SimulatedObjectStore(world),
     { ...KAFKA_SETTINGS, ...settings },
     'broker',
   );

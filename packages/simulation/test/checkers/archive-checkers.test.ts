@@ -1,9 +1,9 @@
 /** States of the store that the archive's checker must reject, and that no mutation produces. */
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { ArchiveChecker } from '#compiled/checkers/archive-checker';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
 
 const SETTINGS = {
@@ -13,10 +13,10 @@ const SETTINGS = {
 };
 
 async function twoClusters(world: World) {
-  const store = new SimulatedStore(world);
+  const store = new SimulatedObjectStore(world);
   const checker = new ArchiveChecker(world, store);
   const start = async (name: string) => {
-    const cluster = new CheckedCluster(world, {
+    const cluster = new InvariantCheckedCluster(world, {
       store,
       name,
       brokers: 1,

@@ -1,15 +1,15 @@
 /** States of disks, metadata and leaders that the checkers must reject. Each differs in one point from one that passes. */
 import { describe, expect, test } from 'vitest';
 import { concatBytes, utf8Encode } from '@relevo/base/bytes';
-import { DamageTracker } from '#compiled/checkers/damage';
-import { ImageChecker } from '#compiled/checkers/image-checker';
+import { NodeDiskDamageTracker } from '#compiled/checkers/damage';
+import { MetadataImageChecker } from '#compiled/checkers/image-checker';
 import { LogLineChecker } from '#compiled/checkers/log-lines';
-import { checkMoves, leftoverReplicaLogs } from '#compiled/checkers/move-checker';
+import { checkPartitionMoves, leftoverReplicaLogs } from '#compiled/checkers/move-checker';
 import { PartitionChecker } from '#compiled/checkers/partition-checker';
 import { QuorumChecker } from '#compiled/checkers/quorum-checker';
-import { RevocationChecker } from '#compiled/checkers/revocations';
-import { SequenceChecker } from '#compiled/checkers/sequences';
-import { wrongDirectories } from '#compiled/scenarios/names';
+import { AccessRevocationChecker } from '#compiled/checkers/revocations';
+import { ProducerSequenceChecker } from '#compiled/checkers/sequences';
+import { wrongPartitionDirectories } from '#compiled/scenarios/names';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
@@ -81,7 +81,7 @@ describe('the quorum checker', () => {
     [/K5/, { voters: [{ id: 0 }] }, {}],
   ])('finds %s', (found, change, files) => {
     const disks = IDS.map((id) => replicaWith(id < 2 ? { ...vote(2, 0), ...log(entry) } : {}, id));
-    const checker = new QuorumChecker(disks, new DamageTracker());
+    const checker = new QuorumChecker(disks, new NodeDiskDamageTracker());
     expect(text(checker.checkView(0, view), checker.checkDisks())).toBe('');
     store(disks[1], files);
     expect(text(checker.checkView(0, { ...view, ...change }), checker.checkDisks())).toMatch(found);
@@ -89,7 +89,7 @@ describe('the quorum checker', () => {
 
   test('does not count torn entries, even if they are equal', () => {
     const disks = IDS.map((id) => replicaWith({ ...vote(2, 0), ...log(torn(entry)) }, id));
-    expect(text(new QuorumChecker(disks, new DamageTracker()).checkView(0, view))).toMatch(
+    expect(text(new QuorumChecker(disks, new NodeDiskDamageTracker()).checkView(0, view))).toMatch(
       /^K2: entry 1/,
     );
   });
@@ -110,7 +110,7 @@ describe('the partition checker', () => {
       nowMs: () => 0,
       replicas,
       report,
-      damage: new DamageTracker(),
+      damage: new NodeDiskDamageTracker(),
       image: imageWith,
       count() {},
     });
@@ -167,7 +167,7 @@ test.each([
   [/^I2/, 1, 0],
   [/^I3/, 0, 1],
 ])('the check of sequences finds %s', (found, producerEpoch, sequence) => {
-  const sequences = new SequenceChecker();
+  const sequences = new ProducerSequenceChecker();
   const first = { offset: 0, nextOffset: 1, producerId: 7, producerEpoch: 1, sequence: 0 };
   const next = { ...first, producerEpoch, sequence };
   expect(text(sequences.next('a', first), sequences.next('b', next))).toMatch(found);
@@ -185,7 +185,7 @@ test.each([
   [/K6: .* unclean/, imageWith({ partitionEpoch: 1, leaderEpoch: 1, uncleanEpoch: 1 }, 101)],
   [/K8/, { ...imageWith({}, 101), brokers: restarted }],
 ])('the image checker finds %s', (found, next) => {
-  const checker = new ImageChecker();
+  const checker = new MetadataImageChecker();
   expect(text(checker.applied(0, imageWith()), checker.applied(0, next))).toMatch(found);
 });
 
@@ -195,7 +195,9 @@ test.each([
   [/^M2/, IDS, [1, 2]],
 ])('the move checker finds %s', (found, before, isr) => {
   const after = imageWith({ partitionEpoch: 1, replicas: [1, 2, 3], isr });
-  expect(text(checkMoves(imageWith({ isr: before }), after, () => undefined))).toMatch(found);
+  expect(text(checkPartitionMoves(imageWith({ isr: before }), after, () => undefined))).toMatch(
+    found,
+  );
 });
 
 test('a log must not stay after its replica has moved, or its topic is gone', () => {
@@ -203,8 +205,8 @@ test('a log must not stay after its replica has moved, or its topic is gone', ()
   expect(leftoverReplicaLogs(imageWith(), replica)).toEqual([]);
   expect(text(leftoverReplicaLogs(imageWith({ replicas: [1, 2, 3] }), replica))).toMatch(/^M3/);
   const topic = (partitions) => [{ name: 'orders', partitions, end: () => 1 }];
-  expect(wrongDirectories(replica, topic([0]))).toEqual([]);
-  expect(text(wrongDirectories(replica, topic([1])))).toMatch(
+  expect(wrongPartitionDirectories(replica, topic([0]))).toEqual([]);
+  expect(text(wrongPartitionDirectories(replica, topic([1])))).toMatch(
     /orders-1 is missing\n.*orders-0 is left/,
   );
 });
@@ -218,7 +220,7 @@ test('only a damaged broker may report damage, and only once', () => {
 });
 
 test('a revocation must reach all brokers, end the right, and be applied once', () => {
-  const checker = new RevocationChecker(1_000);
+  const checker = new AccessRevocationChecker(1_000);
   const after = (...appliedChanges) => ({ ...image, appliedChanges });
   const mayProduce = (nowMs) =>
     checker.allows(

@@ -4,7 +4,11 @@ import { concatBytes, utf8Encode } from '@relevo/base/bytes';
 import { encodeCheckpoint } from '@relevo/log/files/checkpoint-file';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
-import { EntryWriter, RELEASE, encodeKey } from '@relevo/log/journal/entries';
+import {
+  JournalEntryWriter,
+  JOURNAL_RELEASE_ENTRY,
+  encodeJournalLogKey,
+} from '@relevo/log/journal/entries';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { isBatchDurable } from '#compiled/checkers/durable';
@@ -26,8 +30,9 @@ const copyOfB = { kind: 'append', segment: 0, position: SIZE, records: B };
 const journalBacked = { kind: 'journalBacked', position: 0, records: concatBytes([A, B]) };
 
 function journal(...entries) {
-  const writer = new EntryWriter(crc32c);
-  for (const { key, ...entry } of entries) writer.add(encodeKey({ ...LOG, ...key }), entry);
+  const writer = new JournalEntryWriter(crc32c);
+  for (const { key, ...entry } of entries)
+    writer.add(encodeJournalLogKey({ ...LOG, ...key }), entry);
   return writer.take();
 }
 
@@ -71,8 +76,11 @@ test.each([
 });
 
 test.each([
-  ['in a released entry', journaled(copyOfB, RELEASE)],
-  ['released in a later file', { ...journaled(copyOfB), 'journal.2': journal(RELEASE) }],
+  ['in a released entry', journaled(copyOfB, JOURNAL_RELEASE_ENTRY)],
+  [
+    'released in a later file',
+    { ...journaled(copyOfB), 'journal.2': journal(JOURNAL_RELEASE_ENTRY) },
+  ],
   ['in a replaced entry', journaled(copyOfB, { ...copyOfB, records: OTHER_B })],
   ['in a torn entry', { ...log(A), 'journal.1': journal(copyOfB).subarray(0, -5) }],
   ['in an entry of another partition', journaled({ ...copyOfB, key: { partition: 1 } })],
@@ -108,7 +116,7 @@ test('the answer follows the disk', () => {
     file.datasyncNow();
     expect(holds(replica)).toBe(records === B);
   }
-  file.write(journal(RELEASE), file.size());
+  file.write(journal(JOURNAL_RELEASE_ENTRY), file.size());
   expect(holds(replica)).toBe(true);
   file.datasyncNow();
   expect(holds(replica)).toBe(false);

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
-import { checkLosses } from '#compiled/checkers/losses';
-import type { LossEvidence, LossySend } from '#compiled/checkers/losses';
+import { checkRecordLosses } from '#compiled/checkers/losses';
+import type { RecordLossEvidence, LossTolerantSend } from '#compiled/checkers/losses';
 import { runScenario } from '#compiled/scenarios';
 import { drawSwarmPlan } from '#compiled/swarm/draw-plan';
 
 /** Capitals have acks=all. Each send was acknowledged in epoch 0, at its position in `sent`. A digit in `log` begins an epoch. */
-function anomalies(sent: string, log: string, more: Partial<LossEvidence> = {}): string {
-  const sends = Array.from(sent, (value, offset): LossySend => {
+function anomalies(sent: string, log: string, more: Partial<RecordLossEvidence> = {}): string {
+  const sends = Array.from(sent, (value, offset): LossTolerantSend => {
     const acks = value < 'a' ? 'all' : 'leader';
     return { value, acks, outcome: 'acknowledged', receipt: { offset, leaderEpoch: 0 } };
   });
@@ -22,7 +22,7 @@ function anomalies(sent: string, log: string, more: Partial<LossEvidence> = {}):
     truncations: 0,
     ...more,
   };
-  return [...checkLosses(evidence)].map((line) => line.split(':')[0]).join();
+  return [...checkRecordLosses(evidence)].map((line) => line.split(':')[0]).join();
 }
 
 const unclean = (keptEnd: number) => ({ uncleanElections: [{ leaderEpoch: 1, keptEnd }] });

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { KeyExclusionChecker } from '#compiled/checkers/key-exclusion-checker';
-import { ProgressChecker } from '#compiled/checkers/progress-checker';
+import { KeyMutualExclusionChecker } from '#compiled/checkers/key-exclusion-checker';
+import { ClientProgressChecker } from '#compiled/checkers/progress-checker';
 
 const kindsOf = (anomalies: Iterable<string>) => [...anomalies].map((text) => text.split(':')[0]);
 const OUTAGE = { what: 'an outage', causes: ['unavailable'] };
@@ -44,7 +44,7 @@ test.each([
 ])('a reader that %s', (_, state, expected) => {
   const { atMs = 11_000, trouble, problem, isOver, isIdle, isLive = true, isReady = true } = state;
   let nowMs = 0;
-  const checker = new ProgressChecker(
+  const checker = new ClientProgressChecker(
     () => nowMs,
     () => undefined,
   );
@@ -76,7 +76,7 @@ test.each([
   ['two blocks late after a cut', { signalMs: 4_000, blockMs: 800 }, ['S8 late-signal']],
 ])('a signal that fires %s', (_, { signalMs, rivalMs, blockMs = 0 }, expected) => {
   let nowMs = 0;
-  const keys = new KeyExclusionChecker(() => nowMs);
+  const keys = new KeyMutualExclusionChecker(() => nowMs);
   const first = new AbortController();
   keys.blockMs.set('a', blockMs);
   keys.started({ host: 'a', key: 'anna', offset: 1, signal: first.signal });

@@ -1,14 +1,17 @@
 /** Each checker of the scenario `queues` finds its anomalies, and passes what is allowed. */
-import { checkDeliveries } from '#compiled/workloads/queues/check-deliveries';
-import { checkLocks } from '#compiled/workloads/queues/check-locks';
-import { checkLeaderResponses, checkJobsFinished } from '#compiled/workloads/queues/check-outcomes';
+import { checkJobDeliveries } from '#compiled/workloads/queues/check-deliveries';
+import { checkJobLocks } from '#compiled/workloads/queues/check-locks';
+import {
+  checkWorkerRepliesFromLeader,
+  checkJobsFinished,
+} from '#compiled/workloads/queues/check-outcomes';
 import { checkShareStates, unfinishedJobs } from '#compiled/workloads/queues/check-states';
 import { checkDeliveryFairness } from '#compiled/workloads/queues/check-turns';
 import type {
   Acknowledgement,
   AcknowledgementAction,
-  Delivery,
-  QueueEvidence,
+  JobDeliveryEvent,
+  QueueCheckerInput,
   LeaderEvent,
   LoggedJob,
   StoredShareState,
@@ -33,7 +36,11 @@ const ORDERED = {
 const UNKNOWN = { outcome: 'unknown' } as const;
 const REFUSED = { outcome: 'refused' } as const;
 
-const deliver = (atMs: number, attempt = 1, more: Partial<Delivery> = {}): Delivery => ({
+const deliver = (
+  atMs: number,
+  attempt = 1,
+  more: Partial<JobDeliveryEvent> = {},
+): JobDeliveryEvent => ({
   ...FACTS,
   action: 'deliver',
   atMs,
@@ -67,8 +74,8 @@ const letters = (...reasons: string[]) => ({
 /** The first delivery of A, then `events`. By default the workers were told what the leaders said. */
 function evidence(
   events: readonly LeaderEvent[],
-  more: Partial<QueueEvidence> = {},
-): QueueEvidence {
+  more: Partial<QueueCheckerInput> = {},
+): QueueCheckerInput {
   const acknowledgements = events.filter((event) => 'outcome' in event);
   const history = {
     atLeaders: [deliver(0), ...events],
@@ -82,12 +89,12 @@ function evidence(
 }
 
 const finder =
-  (check: (evidence: QueueEvidence) => Iterable<string>) =>
+  (check: (evidence: QueueCheckerInput) => Iterable<string>) =>
   (...given: Parameters<typeof evidence>): string =>
     Array.from(check(evidence(...given)), (line) => line.split(':')[0]).join();
 
 test('locks', () => {
-  const found = finder(checkLocks);
+  const found = finder(checkJobLocks);
   const leave = { ...FACTS, action: 'leave', partition: 'jobs-0', atMs: 5 } as const;
   expect(found([deliver(1_000)])).toBe('');
   expect(found([leave, deliver(10)])).toBe('');
@@ -105,7 +112,7 @@ test('locks', () => {
 });
 
 test('deliveries', () => {
-  const found = finder(checkDeliveries);
+  const found = finder(checkJobDeliveries);
   const afterFailover = deliver(20, 1, { leaderEpoch: 1 });
   expect(found([say('accept', 10, UNKNOWN), afterFailover])).toBe('');
   expect(found([say('giveBack', 10), deliver(20)])).toBe('');
@@ -123,7 +130,7 @@ test('deliveries', () => {
 });
 
 test('a replaced leader must not deliver what its successor has finished', () => {
-  const found = finder(checkDeliveries);
+  const found = finder(checkJobDeliveries);
   const replaced = stored({ leaderEpoch: 1 });
   const before = [say('giveBack', 1), { ...say('accept', 20), leaderEpoch: 1 }];
   expect(found([...before, deliver(30)], replaced)).toBe('S1 delivered-again');
@@ -148,7 +155,7 @@ test('jobs that never finish', () => {
 });
 
 test('what workers were told', () => {
-  const found = finder(checkLeaderResponses);
+  const found = finder(checkWorkerRepliesFromLeader);
   const got = { job: A, value: 'v', attempt: 1 };
   expect(found([say('accept', 10)], { received: [got] })).toBe('');
   expect(found([], { received: [got, got] })).toBe('invented-delivery');

@@ -2,9 +2,9 @@
 import { dirname } from 'node:path/posix';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
-import { replaceFileNow } from '@relevo/log/files/checkpoint-file';
+import { replaceFileDurablyBlocking } from '@relevo/log/files/checkpoint-file';
 import { offsetFileName } from '@relevo/log/files/file-names';
-import { encodeMetadata } from '@relevo/log/files/partition-metadata';
+import { encodePartitionMetadataFile } from '@relevo/log/files/partition-metadata';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
 import { Prng } from '@relevo/simulation/prng';
@@ -12,7 +12,9 @@ import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 
 export const TOPIC_ID = 'T'.repeat(22);
 export const LOG = { name: 'orders-0', topic: 'orders', partition: 0, topicId: TOPIC_ID };
-export const METADATA = { 'orders-0/partition.metadata': encodeMetadata(TOPIC_ID, undefined) };
+export const METADATA = {
+  'orders-0/partition.metadata': encodePartitionMetadataFile(TOPIC_ID, undefined),
+};
 export const segment = (base: number, directory = LOG.name) =>
   `${directory}/${offsetFileName(base, '.log')}`;
 
@@ -38,7 +40,7 @@ export function store({ disk }, files: Record<string, Uint8Array>): void {
   const port = disk.port();
   for (const [path, bytes] of Object.entries(files)) {
     port.makeDirectory(dirname(`/data/${path}`));
-    replaceFileNow(port, `/data/${path}`, bytes);
+    replaceFileDurablyBlocking(port, `/data/${path}`, bytes);
   }
   port.syncDirectoryNow('/data');
 }

@@ -1,6 +1,13 @@
 /** Each checker of the scenario `transactions` accepts a correct run, and names what is wrong with a broken one. */
-import { checkExactlyOnce, checkHistory } from '#compiled/workloads/transactions/check-history';
-import { checkLeader, checkLogs, checkReplica } from '#compiled/workloads/transactions/check-logs';
+import {
+  checkExactlyOnce,
+  checkTransactionHistory,
+} from '#compiled/workloads/transactions/check-history';
+import {
+  checkLeaderStableOffset,
+  checkTransactionLogs,
+  checkReplicaTransactions,
+} from '#compiled/workloads/transactions/check-logs';
 import type { LoggedBatch, LoggedRecord, PartitionLogs } from '#compiled/checkers/logged';
 import type {
   TransactionAttempt,
@@ -79,7 +86,7 @@ describe('logs', () => {
     ],
     ['a missed timeout', `${OPEN}, p 1/0 b 1, p 1/0 c 2, p 1/0 d 3, ${END}`, 'T3'],
   ])('%s', (_, steps, kinds) => {
-    expect(kindsOf(checkLogs(logsOf(steps), (beganMs) => beganMs + 4))).toBe(kinds);
+    expect(kindsOf(checkTransactionLogs(logsOf(steps), (beganMs) => beganMs + 4))).toBe(kinds);
   });
 });
 
@@ -94,7 +101,7 @@ describe('replicas and leaders', () => {
     [[4, 4, 5], true, 'L1'],
   ])('a replica with offsets %j, compacted: %s', (offsets, isCompacted, kinds) => {
     const stored = offsets.flatMap((offset) => log[offset] ?? []);
-    expect(kindsOf(checkReplica({ name: 'p', stored, isCompacted }, log))).toBe(kinds);
+    expect(kindsOf(checkReplicaTransactions({ name: 'p', stored, isCompacted }, log))).toBe(kinds);
   });
 
   test.each([
@@ -110,7 +117,7 @@ describe('replicas and leaders', () => {
       producerIds: [1],
       ...change,
     };
-    expect(kindsOf(checkLeader(leader, log, 4))).toBe(kinds);
+    expect(kindsOf(checkLeaderStableOffset(leader, log, 4))).toBe(kinds);
   });
 });
 
@@ -134,7 +141,9 @@ describe('histories', () => {
     reads?: CommittedRead[],
   ): string => {
     const readers = new Map(reads === undefined ? [] : [['reader', reads]]);
-    return kindsOf(checkHistory({ attempts, readers, inputs: [] }, logsOf(steps), () => false));
+    return kindsOf(
+      checkTransactionHistory({ attempts, readers, inputs: [] }, logsOf(steps), () => false),
+    );
   };
   const WRITTEN = 'p 1/0 a, q 1/0 A';
   const COMMITTED = `${WRITTEN}, p 1/1 commit, q 1/1 commit`;

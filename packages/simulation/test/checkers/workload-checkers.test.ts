@@ -2,13 +2,13 @@
 import { describe, expect, test } from 'vitest';
 import { generate } from 'mqtt-packet';
 import { GroupDeliveryChecker } from '#compiled/checkers/group-ledger';
-import { RegisterModel } from '#compiled/checkers/register';
+import { LinearizableRegisterModel } from '#compiled/checkers/register';
 import { readOffsetRange } from '#compiled/scenarios/slow-groups';
 import { verifyReceipts } from '#compiled/swarm/receipts';
-import { checkRecording } from '#compiled/swarm/recording';
+import { checkOldReleaseDataReadable } from '#compiled/swarm/recording';
 import { checkTopicCleanup } from '#compiled/workloads/check-tidy';
 import { CompactionWorkload } from '#compiled/workloads/compacted-keys';
-import { mqttAnomalies, outstandingDeliveries } from '#compiled/workloads/mqtt/check-mqtt';
+import { mqttAnomalies, outstandingMqttDeliveries } from '#compiled/workloads/mqtt/check-mqtt';
 import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
 import { startIntruder } from '#compiled/workloads/outsider';
 import { scriptedScenario } from '#compiled/workloads/rig';
@@ -35,7 +35,7 @@ test.each([
 });
 
 test('a register allows neither a stale answer nor an early one', () => {
-  const register = new RegisterModel('old');
+  const register = new LinearizableRegisterModel('old');
   register.write('new', 10)(20);
   const answers = [0, 15, 30].map((askedMs) => register.possibleValues(askedMs, askedMs + 1));
   expect(answers).toEqual([['old'], ['old', 'new'], ['new']]);
@@ -67,7 +67,7 @@ describe('the checks of MQTT', () => {
       wills: [{ payload: 'w', outcome: 'due' }],
       log: new Map().set(name, log.split('')).set('wills', wills.split('')),
     };
-    expect([...mqttAnomalies(history), ...outstandingDeliveries(history)].join('\n')).toMatch(
+    expect([...mqttAnomalies(history), ...outstandingMqttDeliveries(history)].join('\n')).toMatch(
       found,
     );
   });
@@ -125,7 +125,7 @@ describe('on a running cluster', () => {
   test('nothing is found while all is well', async () => {
     const run = spoiled(async (rig) => {
       await verifyReceipts(rig, { kept: [rig.token] });
-      await checkRecording(rig, recorded('a'));
+      await checkOldReleaseDataReadable(rig, recorded('a'));
       await readOffsetRange(rig, 'g', { topic: 'orders', partition: 0, from: 0, end: 1 });
       await tidy(rig);
       await rig.cluster.untilFullyHealthy();
@@ -134,7 +134,10 @@ describe('on a running cluster', () => {
   });
 
   test.each([
-    [/upgrade: .* not the recorded record/, (rig) => checkRecording(rig, recorded('b'))],
+    [
+      /upgrade: .* not the recorded record/,
+      (rig) => checkOldReleaseDataReadable(rig, recorded('b')),
+    ],
     [
       /a true receipt is lost/,
       (rig) =>

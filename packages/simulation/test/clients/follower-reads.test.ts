@@ -5,9 +5,9 @@ import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fe
 import {
   KAFKA_SETTINGS,
   KafkaClients,
-  proxySettings,
+  kafkaProxySettings,
 } from '@relevo/simulation/kafka/kafka-clients';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED, numbers } from '../stages/archive-stage.ts';
@@ -26,7 +26,7 @@ async function start(
   settingsOf: (id: number) => object,
   version: number,
 ) {
-  const stage = new Stage(world, new SimulatedStore(world), KAFKA_SETTINGS, 'broker');
+  const stage = new Stage(world, new SimulatedObjectStore(world), KAFKA_SETTINGS, 'broker');
   for (const id of stage.cluster.ids) {
     const zone = { 'broker.rack': 'abc'[id], 'replica.selector.class': 'rack-aware' };
     Object.assign(stage.settings, zone, settingsOf(id));
@@ -225,7 +225,7 @@ test.each([
     'to a follower without the setting',
     (id: number) => (id === 1 ? { 'replica.selector.class': 'none' } : {}),
   ],
-  ['behind a proxy', () => proxySettings(2)],
+  ['behind a proxy', () => kafkaProxySettings(2)],
 ])('no client is redirected %s', (_, settingsOf) =>
   inZones(
     async ({ fetch, kafka }) => {

@@ -3,7 +3,7 @@ import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, numbers } from '../stages/archive-stage.ts';
@@ -14,7 +14,7 @@ const [OLD, NEW] = [3, 4];
 /** Writes record 0, and then record 1, which is replicated but never acknowledged. */
 async function withLostAnswer(world: World, software: 'librdkafka' | 'apache-kafka-java') {
   const settings = { ...KAFKA_SETTINGS, 'broker.session.timeout.ms': '9000' };
-  const stage = new Stage(world, new SimulatedStore(world), settings, 'broker', 6);
+  const stage = new Stage(world, new SimulatedObjectStore(world), settings, 'broker', 6);
   stage.cluster.voters = CONTROLLERS;
   await stage.start();
   await stage.admin.createTopic({ topic: 't', assignment: [[OLD, NEW, 5]] });

@@ -7,7 +7,7 @@ import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/pro
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, numbers } from '../stages/archive-stage.ts';
@@ -23,7 +23,7 @@ type Sent = readonly [
 
 function staged(run: (stage: Stage) => Promise<void>) {
   const world = new World({ seed: 1, limitMs: 60_000 });
-  const stage = new Stage(world, new SimulatedStore(world), SETTINGS, 'broker');
+  const stage = new Stage(world, new SimulatedObjectStore(world), SETTINGS, 'broker');
   return world.run(async () => run(await stage.start()));
 }
 

@@ -1,6 +1,6 @@
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { SimulatedCluster } from '#compiled/cluster/simulated-cluster';
-import { plannedRestartsRun } from '#compiled/scenarios/planned-restarts';
+import { plannedRestartsScenario } from '#compiled/scenarios/planned-restarts';
 import { connectClient } from '#compiled/workloads/workload';
 import { RpcError, route } from '@relevo/base/ports';
 import { withExpectedNodeId } from '@relevo/node/peers/own-cluster';
@@ -14,7 +14,11 @@ const DNS_CACHE_MS = 5_000;
 function withCluster(options, script): Promise<void> {
   const world = new World({ seed: 1 });
   const settings = () => ({ 'dns.cache.ms': String(DNS_CACHE_MS) });
-  const cluster = new CheckedCluster(world, { addressChanges: CHANGES, settings, ...options });
+  const cluster = new InvariantCheckedCluster(world, {
+    addressChanges: CHANGES,
+    settings,
+    ...options,
+  });
   /** Resolves with the time until the nodes are ready. */
   const start = async (...ids: number[]): Promise<number> => {
     const sinceMs = world.nowMs;
@@ -56,7 +60,7 @@ test('an old address is silent until another host takes it, and DNS follows with
 });
 
 test('a rolling restart at new addresses delays no write', async () => {
-  expect((await plannedRestartsRun(5)).acknowledged).toBeGreaterThan(0);
+  expect((await plannedRestartsScenario(5)).acknowledged).toBeGreaterThan(0);
 });
 
 test('a broker that is no voter stays fenced while DNS may be stale', () =>

@@ -1,14 +1,18 @@
 /** Nodes that stall again and again wait longer for each other, but only where that is safe. */
 import { defined } from '@relevo/base/assert';
 import { uuid } from '@relevo/base/ids';
-import { overloadRun, stallRepeatedly, starveOfCpu } from '#compiled/scenarios/overload';
+import {
+  overloadScenario,
+  stallProcessRepeatedly,
+  starveOfCpu,
+} from '#compiled/scenarios/overload';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
 test('records keep arriving while all nodes stall', { timeout: 60_000 }, async () => {
-  const { elections, failed, unknown } = await overloadRun(3);
+  const { elections, failed, unknown } = await overloadScenario(3);
   expect(elections).toBeLessThan(10);
   expect(failed + unknown).toBe(0);
 });
@@ -184,7 +188,9 @@ test.each([
       config,
     });
     const stalls = { forMs: 15_000, stallMaxMs: 3_000 };
-    await Promise.all(cluster.ids.map((id) => stallRepeatedly(world, cluster.process(id), stalls)));
+    await Promise.all(
+      cluster.ids.map((id) => stallProcessRepeatedly(world, cluster.process(id), stalls)),
+    );
     await world.sleep(calmMs);
     const { topicId, partitions } = await client.admin.describeTopic('orders');
     const leader = partitions[0]?.leader ?? -1;

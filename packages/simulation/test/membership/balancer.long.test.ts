@@ -3,8 +3,8 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
-import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
+import { addressOf, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import type { Channel } from '@relevo/base/ports';
@@ -25,7 +25,7 @@ class Stage {
   readonly events: string[] = [];
   readonly ended: [number, unknown][] = [];
   readonly world = new World({ seed: 1, onLog: ({ event }) => this.events.push(event) });
-  readonly cluster: CheckedCluster;
+  readonly cluster: InvariantCheckedCluster;
   settings: Record<string, string>;
   /** The partitions that have moved, and the most at one time. */
   readonly moved = new Set<number>();
@@ -34,7 +34,7 @@ class Stage {
 
   constructor({ brokers, settings = {} }: Setup) {
     this.settings = settings;
-    this.cluster = new CheckedCluster(this.world, {
+    this.cluster = new InvariantCheckedCluster(this.world, {
       brokers,
       voters: [0, 1, 2],
       settings: () => ({ 'process.roles': 'broker,controller', ...this.settings }),
@@ -400,11 +400,14 @@ test('partitions that wait for a broker that is down for good go on without it, 
         await admin.createTopic({ topic, assignment: [replicas], config });
         await producer.send({ topic, value: 'before' });
       }
-      const repair = world.cut(hostOf(follower), [leader, dead].map(hostOf));
+      const repair = world.cut(
+        simulatedBrokerHost(follower),
+        [leader, dead].map(simulatedBrokerHost),
+      );
       await relevo.producer({ acks: 'leader' }).send({ topic: 'refusing', value: 'not copied' });
       await stage.kill(follower);
       for (const other of [leader, dead])
-        world.network.breakConnections(hostOf(follower), hostOf(other));
+        world.network.breakConnections(simulatedBrokerHost(follower), simulatedBrokerHost(other));
       repair();
       await world.until('the follower has left', () => isrOf('leaderless') === '3', 10_000);
       await stage.kill(dead);

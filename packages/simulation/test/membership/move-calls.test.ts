@@ -3,7 +3,7 @@ import {
   AlterPartitionReassignmentsApi,
   ListPartitionReassignmentsApi,
 } from '@relevo/kafka-protocol/gen/apis';
-import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
+import { KAFKA_SETTINGS, kafkaProxySettings } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -46,20 +46,23 @@ function withCluster(
 }
 
 test.for([false, true])('Kafka clients start, list and cancel a move (proxy: %s)', (isProxy) =>
-  withCluster(isProxy ? proxySettings : () => KAFKA_SETTINGS, async ({ relevo, alter, list }) => {
-    expect([await alter([0, 9]), await alter([0, 0]), await alter([])]).toEqual([39, 39, 39]);
-    expect([await alter([0], false), await alter(null), await list()]).toEqual([38, 85, []]);
-    expect(await alter([3, 1])).toBe(0);
-    const moving = { replicas: [3, 1, 0], addingReplicas: [3], removingReplicas: [0] };
-    expect(await list()).toEqual([{ name: 't', partitions: [{ partitionIndex: 0, ...moving }] }]);
-    expect(await list([{ name: 't', partitionIndexes: [1] }])).toEqual([]);
-    expect((await relevo.admin.moves.list()).moves).toMatchObject([
-      { topic: 't', partition: 0, from: [0, 1], to: [3, 1], reason: 'user' },
-    ]);
-    expect([await alter(null), await list()]).toEqual([0, []]);
-    // Through the proxy, every partition seems to be on broker 1 alone.
-    expect(await alter([1])).toBe(isProxy ? 39 : 0);
-  }),
+  withCluster(
+    isProxy ? kafkaProxySettings : () => KAFKA_SETTINGS,
+    async ({ relevo, alter, list }) => {
+      expect([await alter([0, 9]), await alter([0, 0]), await alter([])]).toEqual([39, 39, 39]);
+      expect([await alter([0], false), await alter(null), await list()]).toEqual([38, 85, []]);
+      expect(await alter([3, 1])).toBe(0);
+      const moving = { replicas: [3, 1, 0], addingReplicas: [3], removingReplicas: [0] };
+      expect(await list()).toEqual([{ name: 't', partitions: [{ partitionIndex: 0, ...moving }] }]);
+      expect(await list([{ name: 't', partitionIndexes: [1] }])).toEqual([]);
+      expect((await relevo.admin.moves.list()).moves).toMatchObject([
+        { topic: 't', partition: 0, from: [0, 1], to: [3, 1], reason: 'user' },
+      ]);
+      expect([await alter(null), await list()]).toEqual([0, []]);
+      // Through the proxy, every partition seems to be on broker 1 alone.
+      expect(await alter([1])).toBe(isProxy ? 39 : 0);
+    },
+  ),
 );
 
 test('the replication factor goes up and, with force, below min.insync.replicas', () =>

@@ -1,7 +1,7 @@
 /** The whole cluster is replaced under its clients, who know only the first three brokers. */
 import { utf8Decode } from '@relevo/base/bytes';
 import { leftoverReplicaLogs } from '#compiled/checkers/move-checker';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { addressOf } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { repeatUntilStopped } from '#compiled/workloads/rig';
@@ -21,7 +21,7 @@ const SETTINGS = {
 test('no call of the SDK fails while all brokers are replaced, and nothing is lost or repeated', async () => {
   const world = new World({ seed: 1 });
   await world.run(async () => {
-    const cluster: CheckedCluster = new CheckedCluster(world, {
+    const cluster: InvariantCheckedCluster = new InvariantCheckedCluster(world, {
       brokers: 6,
       voters: FIRST,
       settings: () => SETTINGS,

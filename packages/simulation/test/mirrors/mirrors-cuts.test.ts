@@ -2,7 +2,10 @@
 import { expect, test } from 'vitest';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { KafkaClients } from '#compiled/workloads/kafka/kafka-clients';
-import { TransactionCalls, versionLimits } from '#compiled/workloads/kafka/transaction-calls';
+import {
+  TransactionCalls,
+  transactionApiVersionLimits,
+} from '#compiled/workloads/kafka/transaction-calls';
 import { numbers } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
 import { copyUntil, mirrored } from '../stages/mirrors-stage.ts';
@@ -17,7 +20,7 @@ async function kafkaTransaction({ world, cluster }: Stage, version: 1 | 2, topic
   const ports = await world.boot(transactionalId);
   const client = new KafkaClients(world, ports).connect(transactionalId, {
     bootstrap: cluster.hosts.map((host) => `${host}:9092`),
-    versions: versionLimits(version),
+    versions: transactionApiVersionLimits(version),
   });
   const calls = new TransactionCalls(client, topics);
   const first = { transactionalId, producerId: -1, producerEpoch: -1 };

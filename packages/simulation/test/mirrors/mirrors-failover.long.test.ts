@@ -1,7 +1,7 @@
 /** A failover to one moment, a planned switch, and the way back. */
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
-import { KafkaSource } from '@relevo/mirrors/source/kafka-source';
+import { KafkaMirrorSource } from '@relevo/mirrors/source/kafka-source';
 import { SourceQuestionCodec } from '@relevo/rpc/gen/cluster/mirror-source';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';
@@ -10,7 +10,7 @@ import { copyUntil, mirrored, MirrorStage } from '../stages/mirrors-stage.ts';
 const THREE = { sourceBrokers: 3, targetBrokers: 3 };
 const WITHOUT_MOMENTS = { source: { 'metadata.version.max': '16' } };
 
-const call = Reflect.get(KafkaSource.prototype, 'call');
+const call = Reflect.get(KafkaMirrorSource.prototype, 'call');
 const isThaw = (api, request) =>
   api === IncrementalAlterConfigsApi ||
   (api === MirrorSourceApi &&
@@ -179,7 +179,7 @@ test('a late thaw does not undo the freeze of a later switch', () =>
     await stage.untilCopied('t');
     // The thaw leaves the new site only after the switch, as if its broker had stalled.
     let release: (() => void) | undefined;
-    const calls = vi.spyOn(KafkaSource.prototype, 'call').mockImplementation(async function (
+    const calls = vi.spyOn(KafkaMirrorSource.prototype, 'call').mockImplementation(async function (
       ...args
     ) {
       if (isThaw(args[1], args[2])) {

@@ -1,6 +1,6 @@
 /** What groups, queues and MQTT sessions find at the other side of a mirror. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { SourceState } from '@relevo/mirrors/state/source-state';
+import { SourceCoordinatorState } from '@relevo/mirrors/state/source-state';
 import { numbers } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
 import { publish, subscribe, visit } from '../stages/mirror-devices.ts';
@@ -555,7 +555,7 @@ test('a packet id is not released once its coordinator knows of the freeze', () 
   ));
 
 test('a moment is not exact if the source compacts its state before that is read', () => {
-  const advance = vi.spyOn(SourceState.prototype, 'advance');
+  const advance = vi.spyOn(SourceCoordinatorState.prototype, 'advance');
   onTestFinished(() => advance.mockRestore());
   return mirrored(
     async (stage) => {
@@ -585,7 +585,7 @@ test('a moment is not exact if the source compacts its state before that is read
 });
 
 test('a switch does not begin again when compaction overtakes its last read', () => {
-  const advance = vi.spyOn(SourceState.prototype, 'advance');
+  const advance = vi.spyOn(SourceCoordinatorState.prototype, 'advance');
   onTestFinished(() => advance.mockRestore());
   return mirrored(
     async (stage) => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { utf8Encode } from '@relevo/base/bytes';
-import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
+import { KAFKA_PRODUCER_RULES } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { MirrorDefinitionCodec, mirrorRegistry, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
 import { MirroredAppend } from '@relevo/mirrors/mirrored-append';
@@ -55,7 +55,7 @@ describe('bugs of other systems (X1 to X3)', () => {
         acks: -1,
         leaderEpoch: -1,
         timeoutMs: 1000,
-        producerRules: KAFKA_PRODUCER,
+        producerRules: KAFKA_PRODUCER_RULES,
       };
       expect(await new Promise((done) => io.append(at, batch, options, done))).toMatchObject({
         kind: 'appended',

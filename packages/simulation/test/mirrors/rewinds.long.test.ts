@@ -1,7 +1,7 @@
 /** Rewinds of replicated logs (X4 to X6). The model is the list of acknowledged values, by offset. */
 import { expect, test } from 'vitest';
 import { Prng } from '@relevo/simulation/prng';
-import { hasClosedFiles, replicasOn } from '#compiled/checkers/quiet-checker';
+import { isIdleWithClosedFiles, openReplicasOnBroker } from '#compiled/checkers/quiet-checker';
 import { compareReplicas, storedBatches } from '#compiled/checkers/replica-checker';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { TIERED, numbers } from '../stages/archive-stage.ts';
@@ -236,10 +236,14 @@ test.each([
         const { cluster, world } = stage;
         const replicas = () =>
           cluster.ids
-            .flatMap((one) => replicasOn(cluster, one))
+            .flatMap((one) => openReplicasOnBroker(cluster, one))
             .filter(({ name }) => name === 't-0');
         const quiet = () =>
-          world.until('the replicas are quiet', () => replicas().every(hasClosedFiles), 30_000);
+          world.until(
+            'the replicas are quiet',
+            () => replicas().every(isIdleWithClosedFiles),
+            30_000,
+          );
         await stage.create('t', { 'min.insync.replicas': 2 });
         await stage.write('t', 0, 30);
         await quiet();

@@ -1,4 +1,4 @@
-import { outOfOrderWrites } from '#compiled/workloads/mqtt/check-mqtt';
+import { outOfOrderMqttWrites } from '#compiled/workloads/mqtt/check-mqtt';
 import { expect, test } from 'vitest';
 
 const wills = [{ payload: 'will', outcome: 'due', origin: { device: 'a', connection: 1 } }];
@@ -9,5 +9,5 @@ test.each([
   ['m1@a@2 will', 1],
   ['will m1@a@1', 1],
 ])('the partition "%s" has %i late records', (values, count) => {
-  expect([...outOfOrderWrites([values.split(' ')], wills)]).toHaveLength(count);
+  expect([...outOfOrderMqttWrites([values.split(' ')], wills)]).toHaveLength(count);
 });

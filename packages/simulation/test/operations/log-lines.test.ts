@@ -1,6 +1,6 @@
 /** What operators rely on in a node's log. They are paged for errors, so elections and restarts log none. */
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
@@ -52,7 +52,7 @@ test.each([1, 2])('stops and kills of busy brokers log no error (seed %i)', asyn
     const settings = { 'backup.interval.ms': '500', 'archive.range.ms': '500' };
     const [source, target] = await Promise.all([
       startCluster(world, 'source', 1),
-      new Stage(world, new SimulatedStore(world), settings, 'target').start(),
+      new Stage(world, new SimulatedObjectStore(world), settings, 'target').start(),
     ]);
     const mirror = new MirrorStage(source, target);
     await source.create('copied', {});

@@ -6,7 +6,7 @@ import type { PartitionImage } from '@relevo/controller/image';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
+import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -22,7 +22,7 @@ interface Stage {
 }
 
 async function staged(
-  options: ClusterOptions,
+  options: SimulatedClusterOptions,
   run: (stage: Stage) => Promise<void>,
 ): Promise<void> {
   const world = new World({ seed: 1 });

@@ -1,5 +1,5 @@
 /** What the operator does with points. Each one that `verify` calls intact must restore. */
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { expect } from 'vitest';
 import type { Stage } from '../stages/archive-stage.ts';
 import type { ModelPoint } from './model.ts';
@@ -63,7 +63,7 @@ export async function restoreTopic(year: Year) {
 /** Like `relevo backup drill`, the broker writes nothing to the real store. */
 export async function drill(year: Year) {
   const point = await intactPoint(year);
-  const store = new SimulatedStore(year.world);
+  const store = new SimulatedObjectStore(year.world);
   for (const [key, bytes] of year.stage.store.objects) store.objects.set(key, bytes);
   const other = await year.startAnother(store);
   await other.backups.restoreCluster(point.id, RESTORE);

@@ -1,5 +1,5 @@
 /** The cluster of an operator's year beside its model, and the checks that follow each step. */
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import type { World } from '@relevo/simulation/world';
 import { expect } from 'vitest';
 import { Stage } from '../stages/archive-stage.ts';
@@ -54,7 +54,7 @@ export class Year {
       'erasure.deadline.ms': `${this.hasDeadline ? DEADLINE_MS : -1}`,
       'log.retention.ms': '-1',
     };
-    const store = new SimulatedStore(world);
+    const store = new SimulatedObjectStore(world);
     store.refusesReplacing = prng.chance(0.5);
     this.stage = new Stage(world, store, settings, 'first', brokers, this.#cipher);
   }
@@ -69,7 +69,7 @@ export class Year {
   }
 
   /** An empty broker whose own retention would delete all restored records. */
-  startAnother(store: SimulatedStore) {
+  startAnother(store: SimulatedObjectStore) {
     const settings = { ...this.stage.settings, 'log.retention.ms': '1' };
     return new Stage(this.world, store, settings, `other${this.serial()}`, 1, this.#cipher).start();
   }

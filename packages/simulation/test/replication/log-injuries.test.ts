@@ -1,6 +1,6 @@
 /** To run more: `npm run simulate -- --scenario log-injuries --seeds 1000`. */
 import { describe, expect, test } from 'vitest';
-import { logInjuriesRun } from '#compiled/scenarios/log-injuries';
+import { logDamageScenario } from '#compiled/scenarios/log-injuries';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../../test/lib/history-seeds.ts';
 
 const SEEDS = historySeeds(25);
@@ -10,7 +10,7 @@ describe('damaged log files', () => {
     let injuries = 0;
     let noticed = 0;
     for (const seed of SEEDS) {
-      const { unknown, failed } = await logInjuriesRun(seed);
+      const { unknown, failed } = await logDamageScenario(seed);
       injuries += unknown;
       noticed += failed;
     }
@@ -20,8 +20,8 @@ describe('damaged log files', () => {
   });
 
   test('equal seeds give equal runs', async () => {
-    const { fingerprint } = await logInjuriesRun(1);
-    expect((await logInjuriesRun(1)).fingerprint).toBe(fingerprint);
-    expect((await logInjuriesRun(2)).fingerprint).not.toBe(fingerprint);
+    const { fingerprint } = await logDamageScenario(1);
+    expect((await logDamageScenario(1)).fingerprint).toBe(fingerprint);
+    expect((await logDamageScenario(2)).fingerprint).not.toBe(fingerprint);
   });
 });

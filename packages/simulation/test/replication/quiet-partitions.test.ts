@@ -1,6 +1,6 @@
 /** What users and operators do with quiet partitions. Many cases have gone wrong in other systems. */
-import { replicasOn } from '#compiled/checkers/quiet-checker';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { openReplicasOnBroker } from '#compiled/checkers/quiet-checker';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage, TIERED, numbers } from '../stages/archive-stage.ts';
@@ -12,7 +12,7 @@ const VALUE_BYTES = 5000;
 const NO_STORE = { 'archive.store': '', 'replica.lag.time.max.ms': '2000' };
 
 const replicas = ({ cluster }: Stage, ids = cluster.ids) =>
-  ids.flatMap((id) => replicasOn(cluster, id)).filter(({ name }) => name === 't-0');
+  ids.flatMap((id) => openReplicasOnBroker(cluster, id)).filter(({ name }) => name === 't-0');
 const isr = (stage: Stage) => replicas(stage).find(({ leader }) => leader)?.leader.replica.isr;
 const until = ({ world }: Stage, what: string, holds: () => boolean) =>
   world.until(what, holds, 15_000);
@@ -41,7 +41,7 @@ function withQuiet(
   const world = new World({ seed: 1, limitMs: 120_000 });
   const stage = new Stage(
     world,
-    new SimulatedStore(world),
+    new SimulatedObjectStore(world),
     { ...QUIET, ...settings },
     'a',
     brokers,

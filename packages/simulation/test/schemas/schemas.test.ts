@@ -1,6 +1,6 @@
 /** The broker's checks of payloads, and schemas in snapshots and restore points. */
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
-import { encodeFrameHeader } from '@relevo/schema/framing';
+import { encodeSchemaIdPrefix } from '@relevo/schema/framing';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -22,7 +22,7 @@ test('a refusal says why, and "count" writes all and names the producer', () =>
     const producer = relevo.producer({ compression: 'gzip' });
     const send = (value, headers = {}) => producer.send({ topic: 't', value, headers });
     const alter = (set) => admin.alterTopicConfig({ topic: 't', set }).then(() => world.sleep(200));
-    const inHeader = { __value_schema_id: encodeFrameHeader(guid, []) };
+    const inHeader = { __value_schema_id: encodeSchemaIdPrefix(guid, []) };
     await Promise.all([send(encoded(id, 1)), send(null), send(Buffer.of(1), inHeader)]);
     const invalid = [
       [/value does not fit schema 1: flag/, encoded(id, 7)],

@@ -14,7 +14,7 @@ import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
 import { ReplicationService, followerMessage } from '@relevo/rpc/gen/cluster/replication';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
+import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -34,7 +34,7 @@ interface Stage {
 /** Three brokers, a topic with a record, and an outsider. */
 async function staged(
   act: (stage: Stage) => Promise<void>,
-  options: ClusterOptions = { secrets: () => [CLUSTER_SECRET] },
+  options: SimulatedClusterOptions = { secrets: () => [CLUSTER_SECRET] },
 ): Promise<void> {
   const world = new World({ seed: 1, limitMs: LIMIT_MS });
   const cluster = new SimulatedCluster(world, options);
@@ -88,7 +88,7 @@ const toQuorum = (channel: Channel, message: RaftMessage): Promise<string> =>
   });
 
 /** A cluster without a secret: only the services' own checks protect it. */
-const OPEN: ClusterOptions = { secrets: () => [] };
+const OPEN: SimulatedClusterOptions = { secrets: () => [] };
 
 const forged = (
   body: RaftMessageBody,

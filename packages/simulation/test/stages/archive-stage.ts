@@ -2,7 +2,7 @@
 import type { Cipher } from '@relevo/base/object-store';
 import type { Relevo, TopicConfig } from '@relevo/client';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 
@@ -28,7 +28,7 @@ const INVERTING = { encrypt: inverted, decrypt: inverted };
 
 export class Stage {
   readonly world: World;
-  readonly store: SimulatedStore;
+  readonly store: SimulatedObjectStore;
   readonly cluster: SimulatedCluster;
   readonly settings: Settings;
   relevo!: Relevo;
@@ -36,7 +36,7 @@ export class Stage {
 
   constructor(
     world: World,
-    store: SimulatedStore,
+    store: SimulatedObjectStore,
     settings: Settings,
     name: string,
     brokers = 3,
@@ -155,6 +155,6 @@ export class Stage {
 
 export function staged(settings: Settings, run: (stage: Stage) => Promise<void>, seed = 1) {
   const world = new World({ seed, limitMs: 300_000 });
-  const stage = new Stage(world, new SimulatedStore(world), settings, 'first');
+  const stage = new Stage(world, new SimulatedObjectStore(world), settings, 'first');
   return world.run(async () => run(await stage.start()));
 }

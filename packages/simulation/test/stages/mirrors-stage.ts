@@ -1,6 +1,6 @@
 /** Two simulated clusters, and a mirror named "old" from the first to the second. */
 import { expect } from 'vitest';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { Stage } from './archive-stage.ts';
 
@@ -172,7 +172,7 @@ export function startCluster(
   name: string,
   brokers: number,
   settings = {},
-  store = new SimulatedStore(world),
+  store = new SimulatedObjectStore(world),
 ) {
   return new Stage(
     world,

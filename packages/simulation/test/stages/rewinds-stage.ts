@@ -1,16 +1,16 @@
 /** A checked cluster whose topic "t" is rewound through the controller, under a paused mirror. */
 import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
-import { pointerOf } from '@relevo/controller/parts/archive';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
 import { safeTruncationOffsets } from '@relevo/mirrors/handover/rewind-offsets';
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { ArchiveChecker } from '#compiled/checkers/archive-checker';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { Stage } from './archive-stage.ts';
 import { MirrorStage, startCluster } from './mirrors-stage.ts';
 
 export class RewindStage extends Stage {
-  override readonly cluster = new CheckedCluster(this.world, {
+  override readonly cluster = new InvariantCheckedCluster(this.world, {
     store: this.store,
     name: 'site',
     settings: () => this.settings,
@@ -22,7 +22,7 @@ export class RewindStage extends Stage {
   }
 
   get pointer() {
-    return pointerOf(this.cluster.image, this.topicId, 0);
+    return archivePointerOf(this.cluster.image, this.topicId, 0);
   }
 
   async insist<Result>(call: () => Promise<Result>): Promise<Result> {
@@ -85,7 +85,7 @@ export class RewindStage extends Stage {
 
 export function rewinding(run: (stage: RewindStage) => Promise<void>, seed = 1, settings = {}) {
   const world = new World({ seed, limitMs: 300_000 });
-  const stage = new RewindStage(world, new SimulatedStore(world), settings, 'unused', 0);
+  const stage = new RewindStage(world, new SimulatedObjectStore(world), settings, 'unused', 0);
   new ArchiveChecker(world, stage.store).watch(stage.cluster);
   return world.run(async () => {
     const [source] = await Promise.all([startCluster(world, 'source', 1), stage.start()]);

@@ -1,7 +1,7 @@
 /** A simulated cluster, and calls that go to one of its brokers without any retry. */
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { SchemasService, getSchemaRequest, newSchema } from '@relevo/rpc/gen/client/schemas';
-import { framed } from '@relevo/schema/framing';
+import { withSchemaIdPrefix } from '@relevo/schema/framing';
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import type { Stage } from './archive-stage.ts';
 
@@ -13,7 +13,7 @@ export const recordOf = (...fields: object[]) =>
   JSON.stringify({ type: 'record', name: 'R', fields });
 
 export const encoded = (id: number, ...bytes: number[]) =>
-  framed(id, { bytes: new Uint8Array(bytes), message: [] });
+  withSchemaIdPrefix(id, { bytes: new Uint8Array(bytes), message: [] });
 
 export async function directCalls({ world, cluster }: Pick<Stage, 'world' | 'cluster'>) {
   const { transport } = await world.boot('direct');

@@ -1,8 +1,12 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { runScenario } from '#compiled/scenarios';
 import { drawSwarmPlan } from '#compiled/swarm/draw-plan';
-import { PROFILES } from '#compiled/swarm/profiles';
-import { TRIGGERS, describePlan, smallerClusters } from '#compiled/swarm/swarm-plan';
+import { SWARM_PROFILES } from '#compiled/swarm/profiles';
+import {
+  SWARM_FAULT_TRIGGERS,
+  describeSwarmPlan,
+  plansWithFewerNodes,
+} from '#compiled/swarm/swarm-plan';
 import type { SwarmPlan } from '#compiled/swarm/swarm-plan';
 import { expect, test } from 'vitest';
 
@@ -24,8 +28,10 @@ const PLAN: SwarmPlan = {
 test('plans are plain data, and 500 of them have every kind of step', () => {
   const plans = Array.from({ length: 500 }, (_, seed) => drawSwarmPlan(seed));
   expect(JSON.parse(JSON.stringify(plans))).toEqual(plans);
-  const text = plans.flatMap(describePlan).join('\n');
-  expect([...PROFILES.mixed.kinds, ...TRIGGERS].filter((name) => !text.includes(name))).toEqual([]);
+  const text = plans.flatMap(describeSwarmPlan).join('\n');
+  expect(
+    [...SWARM_PROFILES.mixed.kinds, ...SWARM_FAULT_TRIGGERS].filter((name) => !text.includes(name)),
+  ).toEqual([]);
 });
 
 test('a plan is carried out, and the same way each time', async () => {
@@ -36,7 +42,7 @@ test('a plan is carried out, and the same way each time', async () => {
 });
 
 test('a plan still runs on fewer nodes, and without topics', async () => {
-  const [swarmPlan] = smallerClusters({ ...PLAN, topics: [] });
+  const [swarmPlan] = plansWithFewerNodes({ ...PLAN, topics: [] });
   expect((await runScenario('swarm', 1, { swarmPlan })).acknowledged).toBe(0);
 });
 

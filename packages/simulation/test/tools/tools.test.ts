@@ -1,9 +1,9 @@
-import { Coverage, RunCoverage } from '#compiled/tools/coverage';
-import { runJob, runTwice } from '#compiled/tools/job';
+import { SimulationCoverageTotals, SimulationRunCoverage } from '#compiled/tools/coverage';
+import { runSimulationJob, runTwiceToCheckDeterminism } from '#compiled/tools/job';
 import type { SimulationJob } from '#compiled/tools/job';
-import { plannerOf } from '#compiled/tools/planners';
-import { failureKindOf, shorterLists, shrinkPlan } from '#compiled/tools/shrink';
-import { Transcript } from '#compiled/tools/transcript';
+import { scenarioPlannerOf } from '#compiled/tools/planners';
+import { failureKindOf, listShrinkCandidates, shrinkPlan } from '#compiled/tools/shrink';
+import { SimulationTranscript } from '#compiled/tools/transcript';
 import { describe, expect, test } from 'vitest';
 
 describe('shrinking', () => {
@@ -12,14 +12,14 @@ describe('shrinking', () => {
     Promise.resolve(plan.includes(7) && plan.includes(31));
 
   test('keeps only the steps that the failure needs', async () => {
-    expect(await shrinkPlan(steps, shorterLists, fails)).toMatchObject({
+    expect(await shrinkPlan(steps, listShrinkCandidates, fails)).toMatchObject({
       plan: [7, 31],
       isMinimal: true,
     });
   });
 
   test('stops at its limit with a plan that still fails', async () => {
-    const { plan, ...rest } = await shrinkPlan(steps, shorterLists, fails, 6);
+    const { plan, ...rest } = await shrinkPlan(steps, listShrinkCandidates, fails, 6);
     expect(rest).toEqual({ runs: 6, isMinimal: false });
     expect(await fails(plan)).toBe(true);
   });
@@ -37,10 +37,12 @@ describe('shrinking', () => {
 
   test('starts from a plan that gives the run of its seed, also as JSON', async () => {
     const job: SimulationJob = { scenario: 'failover', seed: 3 };
-    const plan: unknown = JSON.parse(JSON.stringify(plannerOf('failover').draw(3, undefined)));
-    const { figures } = await runJob(job);
+    const plan: unknown = JSON.parse(
+      JSON.stringify(scenarioPlannerOf('failover').draw(3, undefined)),
+    );
+    const { figures } = await runSimulationJob(job);
     expect(figures).toBeDefined();
-    expect((await runJob({ ...job, plan })).figures).toEqual(figures);
+    expect((await runSimulationJob({ ...job, plan })).figures).toEqual(figures);
   });
 });
 
@@ -48,7 +50,7 @@ describe('a job', () => {
   const job: SimulationJob = { scenario: 'drills', profile: 'stale-fetch', seed: 1 };
 
   test('gives transcript and coverage without changing the run', async () => {
-    const { figures, transcript } = await runJob({
+    const { figures, transcript } = await runSimulationJob({
       ...job,
       transcript: 'short',
       hasCoverage: true,
@@ -58,18 +60,20 @@ describe('a job', () => {
     );
     expect(figures?.coverage?.['error code: FENCED_LEADER_EPOCH']).toBeGreaterThan(1);
     expect(figures?.coverage?.['transition: broker removed']).toBe(0);
-    expect((await runJob(job)).figures?.fingerprint).toBe(figures?.fingerprint);
+    expect((await runSimulationJob(job)).figures?.fingerprint).toBe(figures?.fingerprint);
   });
 
   test('fails if its second run differs', async () => {
     let seed = 0;
-    const { failure } = await runTwice(job, (each) => runJob({ ...each, seed: ++seed }));
+    const { failure } = await runTwiceToCheckDeterminism(job, (each) =>
+      runSimulationJob({ ...each, seed: ++seed }),
+    );
     expect(failure?.message).toContain('two runs of the same seed differ');
   });
 });
 
 test('a short transcript folds acknowledgements and leaves routine lines out', () => {
-  const transcript = new Transcript(false);
+  const transcript = new SimulationTranscript(false);
   for (const [timeMs, kind] of ['ack', 'info', 'ack', 'kill'].entries()) {
     transcript.add({ timeMs, kind, target: 'a', text: `line ${timeMs}` });
   }
@@ -80,11 +84,11 @@ test('a short transcript folds acknowledgements and leaves routine lines out', (
 });
 
 test('coverage lists what no run has reached', () => {
-  const run = new RunCoverage();
+  const run = new SimulationRunCoverage();
   run.received({ topics: [{ partitions: [{ errorCode: 1 }, { error: 1 }] }] });
-  const coverage = new Coverage();
+  const coverage = new SimulationCoverageTotals();
   coverage.add(run.counts());
-  coverage.add(new RunCoverage().counts());
+  coverage.add(new SimulationRunCoverage().counts());
   const [reached, never] = coverage.lines().join('\n').split('never reached');
   expect(reached).toMatch(/1 +2 +error code: OFFSET_OUT_OF_RANGE/);
   expect(never).toContain('CORRUPT_MESSAGE');

@@ -2,7 +2,7 @@
 import { crc32c } from '@relevo/record/crc32c';
 import { requiredOffsetRangeOf, verifyLog } from '@relevo/log/tools/verify-log';
 import { expect, test } from 'vitest';
-import { hasClosedFiles, replicasOn } from '#compiled/checkers/quiet-checker';
+import { isIdleWithClosedFiles, openReplicasOnBroker } from '#compiled/checkers/quiet-checker';
 import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
 import { MirrorStage } from '../stages/mirrors-stage.ts';
@@ -364,9 +364,9 @@ test.each(['without', 'with'])(
         const { admin, cluster, world } = stage;
         const topics = { compacted: COMPACTED, deleted: {}, expired: { 'retention.ms': HOUR_MS } };
         const quiet = async () => {
-          for (const one of cluster.ids.flatMap((id) => replicasOn(cluster, id)))
+          for (const one of cluster.ids.flatMap((id) => openReplicasOnBroker(cluster, id)))
             if (one.topic in topics)
-              await world.until(`${one.name} is quiet`, () => hasClosedFiles(one), 15_000);
+              await world.until(`${one.name} is quiet`, () => isIdleWithClosedFiles(one), 15_000);
         };
         const timestamp = (await nowMs(stage)) - HOUR_MS + 20_000;
         const expiry = world.sleep(20_000);

@@ -11,9 +11,9 @@ import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, aclRule, alterSecurityRequest } from '@relevo/rpc/gen/client/security';
 import { KAFKA_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
-import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
+import { addressOf, simulatedBrokerHost } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
 
 type Call = <Request, Response>(
@@ -23,7 +23,7 @@ type Call = <Request, Response>(
 
 interface Stage {
   readonly world: World;
-  readonly cluster: CheckedCluster;
+  readonly cluster: InvariantCheckedCluster;
   readonly through: (broker: number, deadlineMs?: number) => Call;
 }
 
@@ -70,7 +70,7 @@ function changes(call: Call, isUndo: boolean): Promise<unknown>[] {
   ];
 }
 
-function effectsIn(cluster: CheckedCluster): string[] {
+function effectsIn(cluster: InvariantCheckedCluster): string[] {
   const { topicsByName, decommissioning, retiredDirectories, brokerSettings, groupSettings, acls } =
     cluster.image;
   const effects = {
@@ -88,7 +88,7 @@ function effectsIn(cluster: CheckedCluster): string[] {
 
 async function staged(act: (stage: Stage) => Promise<void>): Promise<void> {
   const world = new World({ seed: 1 });
-  const cluster = new CheckedCluster(world, {
+  const cluster = new InvariantCheckedCluster(world, {
     brokers: 5,
     voters: VOTERS,
     snapshotEntries: 5,
@@ -124,11 +124,12 @@ test.each([
   { delay: 'a frozen broker while the controllers restart', begin: freeze, restarts: true },
   {
     delay: 'a cut between broker and controller',
-    begin: ({ world }: Stage) => world.cut(hostOf(FORWARDER), VOTERS.map(hostOf)),
+    begin: ({ world }: Stage) =>
+      world.cut(simulatedBrokerHost(FORWARDER), VOTERS.map(simulatedBrokerHost)),
   },
   {
     delay: 'a cut between client and broker',
-    begin: ({ world }: Stage) => world.cut(hostOf(FORWARDER), ['operator']),
+    begin: ({ world }: Stage) => world.cut(simulatedBrokerHost(FORWARDER), ['operator']),
     deadlineMs: 400,
   },
 ])(
@@ -186,7 +187,7 @@ test('changes that are not overtaken succeed: in quick succession, at the same t
 const kafkaTool = async (world: World, broker: number): Promise<KafkaLink> =>
   KafkaLink.open({
     ports: await world.boot('tool'),
-    address: `${hostOf(broker)}:9092`,
+    address: `${simulatedBrokerHost(broker)}:9092`,
     clientId: 'tool',
     requestTimeoutMs: 30_000,
     choose: (_key, _min, max) => max,
@@ -225,7 +226,7 @@ test('a request that changes no rights fences only the rules that it has searche
 test('changes that a Kafka client sends without waiting do not overtake each other', () =>
   staged(async ({ world, cluster }) => {
     const link = await kafkaTool(world, FORWARDER);
-    const heal = world.cut(hostOf(FORWARDER), VOTERS.map(hostOf));
+    const heal = world.cut(simulatedBrokerHost(FORWARDER), VOTERS.map(simulatedBrokerHost));
     const codes = ['1000', '2000', '3000'].map(async (value) => {
       const configs = [{ name: 'retention.ms', configOperation: 0, value }];
       const resources = [{ resourceType: 2, resourceName: 'orders', configs }];

@@ -3,18 +3,22 @@ import { defined } from '@relevo/base/assert';
 import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { KAFKA_PRODUCER } from '@relevo/kafka-server/producer-rules';
+import { KAFKA_PRODUCER_RULES } from '@relevo/kafka-server/producer-rules';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
-import { SDK_PRODUCER } from '@relevo/replicas/partition-io';
+import { SDK_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
-import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
-import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
+import {
+  SimulatedCluster,
+  addressOf,
+  simulatedBrokerHost,
+} from '@relevo/simulation/simulated-cluster';
+import type { SimulatedClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { TopicRestoreWorkload } from '#compiled/workloads/undo';
 import { expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../../test/lib/history-seeds.ts';
@@ -40,7 +44,10 @@ interface Stage {
   readonly kept: () => Promise<string[]>;
 }
 
-function staged(options: ClusterOptions, run: (stage: Stage) => Promise<void>): Promise<void> {
+function staged(
+  options: SimulatedClusterOptions,
+  run: (stage: Stage) => Promise<void>,
+): Promise<void> {
   const world = new World({ seed: 1, limitMs: 120_000 });
   const cluster = new SimulatedCluster(world, {
     ...options,
@@ -76,7 +83,10 @@ test.each(historySeeds(3))(
   (seed) => {
     const world = new World({ seed, limitMs: 600_000 });
     return world.run(async () => {
-      const cluster = new CheckedCluster(world, { snapshotEntries: 5, settings: () => SMALL });
+      const cluster = new InvariantCheckedCluster(world, {
+        snapshotEntries: 5,
+        settings: () => SMALL,
+      });
       await cluster.start();
       const client = await connectClient(world, 'client', cluster.addresses);
       const workload = await TopicRestoreWorkload.start(
@@ -165,7 +175,7 @@ test.each([
         acks: -1,
         leaderEpoch: -1,
         timeoutMs: 1000,
-        producerRules: client === 'kafka' ? KAFKA_PRODUCER : SDK_PRODUCER,
+        producerRules: client === 'kafka' ? KAFKA_PRODUCER_RULES : SDK_PRODUCER_RULES,
       } as const;
       const outcome = await new Promise<AppendOutcome>((done) =>
         partitions.append(at, builder.build(numbers, crc32c), options, done),
@@ -200,7 +210,7 @@ test('a coordinator that has not heard of a restore does not deny the offsets', 
       const { deletedMs } = defined(hiddenTopics.get(topicId), 'it is kept').deletion;
       const channel = (await world.boot('consumer')).transport.dial(addressOf(leader));
 
-      world.network.setBlocked(hostOf(3), hostOf(leader), true);
+      world.network.setBlocked(simulatedBrokerHost(3), simulatedBrokerHost(leader), true);
       await partsOf((leader + 1) % 3).controller.restoreTopic({ topicId, deletedMs }, 'b');
       const topics = [{ topic: 'b', topicId: '', partitions: [0] }];
       const request = { group: 'g', memberId: '', memberEpoch: -1, topics, requireStable: true };

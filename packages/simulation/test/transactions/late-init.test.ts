@@ -1,4 +1,4 @@
-import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { Stage } from '../stages/archive-stage.ts';
@@ -9,7 +9,12 @@ test.each([1, 2, 3])(
     const world = new World({ seed, limitMs: 120_000 });
     await world.run(async () => {
       const settings = { 'transaction.state.log.num.partitions': '1' };
-      const stage = await new Stage(world, new SimulatedStore(world), settings, 'broker').start();
+      const stage = await new Stage(
+        world,
+        new SimulatedObjectStore(world),
+        settings,
+        'broker',
+      ).start();
       await stage.create('t', {});
       const write = (producer, value: number) =>
         producer.transaction((tx) => tx.send({ topic: 't', value: `${value}` }));

@@ -1,11 +1,11 @@
-import { transactionsRun } from '#compiled/scenarios/transactions';
+import { transactionsScenario } from '#compiled/scenarios/transactions';
 import { expect, test } from 'vitest';
 
 test('transactions of both protocols survive the faults', async () => {
-  expect((await transactionsRun(1)).acknowledged).toBeGreaterThan(0);
+  expect((await transactionsScenario(1)).acknowledged).toBeGreaterThan(0);
 });
 
 test('equal seeds give equal runs', async () => {
-  const { fingerprint } = await transactionsRun(4);
-  expect((await transactionsRun(4)).fingerprint).toBe(fingerprint);
+  const { fingerprint } = await transactionsScenario(4);
+  expect((await transactionsScenario(4)).fingerprint).toBe(fingerprint);
 });

@@ -1,9 +1,9 @@
 /** The faults of the simulated object store. */
 import type { ObjectStore } from '@relevo/base/object-store';
-import { HEALTHY_STORE, SimulatedStore } from '@relevo/simulation/simulated-store';
+import { NO_OBJECT_STORE_FAULTS, SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
-import { CheckedCluster } from '#compiled/cluster/checked-cluster';
+import { InvariantCheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
 import { objectStoreContract } from '../../../base/test/object-store-contract.ts';
 
@@ -11,10 +11,10 @@ const BYTES = Uint8Array.of(1, 2, 3);
 const KEYS = Array.from({ length: 200 }, (_, n) => `a/${1000 + n}`);
 
 function staged(
-  run: (port: ObjectStore, store: SimulatedStore, world: World) => Promise<void>,
+  run: (port: ObjectStore, store: SimulatedObjectStore, world: World) => Promise<void>,
 ): Promise<void> {
   const world = new World({ seed: 1 });
-  const store = new SimulatedStore(world);
+  const store = new SimulatedObjectStore(world);
   return world.run(async () => {
     await world.boot('node');
     await run(store.port('node'), store, world);
@@ -35,7 +35,7 @@ test('a listing has each key once, in pages and out of order', () =>
 
 test('writes whose answers are lost take effect, some after the failure', () =>
   staged(async (port, store, world) => {
-    store.faults = { ...HEALTHY_STORE, lostAnswerChance: 1 };
+    store.faults = { ...NO_OBJECT_STORE_FAULTS, lostAnswerChance: 1 };
     const results = await Promise.allSettled(KEYS.map((key) => port.put(key, [BYTES])));
     expect(results.filter(({ status }) => status === 'fulfilled')).toEqual([]);
     expect(store.objects.size).toBeLessThan(KEYS.length);
@@ -75,8 +75,8 @@ test('a locked bucket refuses to replace or delete an object, and keeps it', () 
 
 test('two clusters run in one world', () =>
   staged(async (_, store, world) => {
-    const first = new CheckedCluster(world, { store });
-    const second = new CheckedCluster(world, { store, name: 'second', brokers: 1 });
+    const first = new InvariantCheckedCluster(world, { store });
+    const second = new InvariantCheckedCluster(world, { store, name: 'second', brokers: 1 });
     await Promise.all([first.start(), second.start()]);
     const { admin } = await connectClient(world, 'client', second.addresses);
     await admin.createTopic({ topic: 'orders', assignment: [[0]] });

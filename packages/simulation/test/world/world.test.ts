@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Codec, Listener, MessageStream, Method, Ports } from '@relevo/base/ports';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
+import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
 import { SimulationFailure, World } from '@relevo/simulation/world';
 
 const text: Codec<string> = { encode: utf8Encode, decode: utf8Decode };
@@ -48,7 +48,7 @@ function ports(world: World, name: string): Promise<Ports> {
  * A client pings a server through kills, pauses and blocked links. The answers show what happened.
  */
 async function toyRun(seed: number | string): Promise<{ hash: string; answers: string[] }> {
-  const profile = { ...DEFAULT_LINK, meanMs: 2, tailChance: 0.05, breakChance: 0.002 };
+  const profile = { ...DEFAULT_NETWORK_LINK, meanMs: 2, tailChance: 0.05, breakChance: 0.002 };
   const world = new World({ seed, network: { profile } });
   const answers: string[] = [];
   await world.run(async () => {

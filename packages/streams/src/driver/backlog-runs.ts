@@ -2,12 +2,12 @@
 import { messageOf } from '@relevo/base/errors';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { TopologyPlan } from '../topology/plan.ts';
-import { RunComparison } from './comparison.ts';
+import { TopologyRunComparison } from './comparison.ts';
 import { FaultPicker } from './faults.ts';
 import { TopologySimulation } from './simulation.ts';
 
 /** One call of `send` or `advance`. */
-export interface DriverCall {
+export interface TestDriverCall {
   readonly records: readonly PreparedRecord[];
   /** The test driver's virtual time after this call of `send` or `advance`. */
   readonly wallMs: number;
@@ -17,10 +17,10 @@ export interface DriverCall {
 const OUTAGES = 4;
 
 /** Replays the test's calls as one backlog, then with restarts. Rejects if outputs or stores differ from `live`. */
-export async function compareWithBacklog(
+export async function compareWithBacklogReplay(
   live: TopologySimulation,
   newPlan: () => TopologyPlan,
-  calls: readonly DriverCall[],
+  calls: readonly TestDriverCall[],
   seed: number,
 ): Promise<void> {
   const lastSend = calls.findLastIndex(({ records }) => records.length > 0);
@@ -34,7 +34,7 @@ export async function compareWithBacklog(
         else if (index === lastSend || (hasRestarts && choices.randomBelow(lastSend) < OUTAGES))
           await simulation.restart(wallMs, choices);
       }
-      new RunComparison(live, simulation, { hasSameClock: false }).check();
+      new TopologyRunComparison(live, simulation, { hasSameClock: false }).check();
     } catch (cause) {
       throw new Error(
         `${hasRestarts ? 'with restarts' : 'as a backlog'} (seed ${seed}), ${messageOf(cause)}; ` +

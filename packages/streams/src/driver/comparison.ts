@@ -7,7 +7,7 @@ const SHOWN_LENGTH_MAX = 500;
 /** The placeholder for a deleted entry. No encoded value equals this text. */
 const DELETED = 'no value';
 
-export class RunComparison {
+export class TopologyRunComparison {
   readonly #clean: TopologySimulation;
   readonly #other: TopologySimulation;
   readonly #hasSameClock: boolean;

@@ -4,18 +4,18 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { TopologyPlan } from '../topology/plan.ts';
-import { RunComparison } from './comparison.ts';
+import { TopologyRunComparison } from './comparison.ts';
 import type { FaultPicker } from './faults.ts';
 import { TopologySimulation } from './simulation.ts';
 
-export class FaultyRun {
+export class FaultInjectedTopologyRun {
   readonly simulation: TopologySimulation;
-  readonly #comparison: RunComparison;
+  readonly #comparison: TopologyRunComparison;
   readonly #seed: number;
 
   constructor(clean: TopologySimulation, newPlan: () => TopologyPlan, faults: FaultPicker) {
     this.simulation = new TopologySimulation(newPlan, clean.wallMs(), faults);
-    this.#comparison = new RunComparison(clean, this.simulation, { hasSameClock: true });
+    this.#comparison = new TopologyRunComparison(clean, this.simulation, { hasSameClock: true });
     this.#seed = faults.seed;
   }
 

@@ -4,7 +4,7 @@ import { assert } from '@relevo/base/assert';
 import { offset as checkedOffset } from '@relevo/base/ids';
 import { partitionForKey } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
-import type { Field } from '../operators/operator.ts';
+import type { RecordKeyOrValue } from '../operators/operator.ts';
 import type { RawRecord, RecordSource } from '../task/input.ts';
 
 export interface LoggedRecord extends RawRecord {
@@ -108,4 +108,5 @@ export class MemorySource implements RecordSource {
   }
 }
 
-const bytesOf = (data: Field): Buffer | null => (data === null ? null : Buffer.from(data));
+const bytesOf = (data: RecordKeyOrValue): Buffer | null =>
+  data === null ? null : Buffer.from(data);

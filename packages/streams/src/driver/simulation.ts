@@ -5,16 +5,16 @@
 import { assert } from '@relevo/base/assert';
 import { deferred } from '@relevo/client/internal';
 import type { KeyLocation } from '../api.ts';
-import { Counters, addCounters } from '../metrics.ts';
-import type { StoreHost } from '../queries.ts';
-import type { GlobalStore } from '../state/global-store.ts';
-import type { LocalStore } from '../state/local-store.ts';
+import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
+import type { StateStoreHost } from '../queries.ts';
+import type { GlobalTableStore } from '../state/global-store.ts';
+import type { LocalStateStore } from '../state/local-store.ts';
 import { MemoryStorage } from '../state/memory-storage.ts';
-import { peersDelayMs, idleInputs } from '../task/idle-inputs.ts';
+import { peerPartitionDelayMs, idleInputPartitions } from '../task/idle-inputs.ts';
 import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
-import type { TaskHost, TopicLimits } from '../task/task-state.ts';
-import { Task } from '../task/task.ts';
-import type { Checkpoint } from '../task/task.ts';
+import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
+import { StreamTask } from '../task/task.ts';
+import type { StreamTaskCheckpoint } from '../task/task.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import type { FaultPicker } from './faults.ts';
@@ -31,7 +31,7 @@ interface Slot {
 }
 
 interface Running {
-  readonly task: Task;
+  readonly task: StreamTask;
   readonly sources: readonly MemorySource[];
 }
 
@@ -43,12 +43,12 @@ const BYTES_MAX = 4 * 1024 * 1024;
 /** Buffer limits for runs with injected faults. They are tiny, so that tasks commit, and can crash, very often. */
 const FAULTY = { bytesMax: 4_096, keysInMemoryMax: 64, recordsMax: 20 };
 
-export class TopologySimulation implements TaskHost, StoreHost {
+export class TopologySimulation implements StreamTaskHost, StateStoreHost {
   readonly plan: TopologyPlan;
   readonly isRealTime = false;
   readonly topics: Map<string, MemoryTopic> = new Map();
-  readonly counters: Counters = new Counters();
-  tracing: TaskHost['tracing'];
+  readonly counters: StreamsWorkCounters = new StreamsWorkCounters();
+  tracing: StreamTaskHost['tracing'];
   readonly #globals: GlobalTables;
   readonly #newPlan: () => TopologyPlan;
   readonly #faults: FaultPicker | undefined;
@@ -118,7 +118,7 @@ export class TopologySimulation implements TaskHost, StoreHost {
     return topic;
   }
 
-  globalStore(name: string): GlobalStore {
+  globalStore(name: string): GlobalTableStore {
     return this.#globals.store(name);
   }
 
@@ -130,7 +130,7 @@ export class TopologySimulation implements TaskHost, StoreHost {
     return this.#faults ? FAULTY.bytesMax : BYTES_MAX;
   }
 
-  limitsOf(): TopicLimits {
+  limitsOf(): OutputTopicLimits {
     return DEFAULT_TOPIC_LIMITS;
   }
 
@@ -144,7 +144,11 @@ export class TopologySimulation implements TaskHost, StoreHost {
     return Array.from({ length: partitions }, (_, partition) => partition);
   }
 
-  currentStore(stage: SubTopology, changelog: string, partition: number): LocalStore | undefined {
+  currentStore(
+    stage: SubTopology,
+    changelog: string,
+    partition: number,
+  ): LocalStateStore | undefined {
     return this.#slots
       .find((slot) => this.plan.stages[slot.stageIndex] === stage && slot.partition === partition)
       ?.storage.open(changelog, partition);
@@ -180,7 +184,7 @@ export class TopologySimulation implements TaskHost, StoreHost {
   }
 
   /** Runs the task up to its next checkpoint, and returns whether it has done all that it can. */
-  async #runToCheckpoint(task: Task): Promise<boolean> {
+  async #runToCheckpoint(task: StreamTask): Promise<boolean> {
     let recordsLeft =
       this.#faults?.randomBelow(this.#faults.isOpening ? 1 : FAULTY.recordsMax) ?? Infinity;
     for (const isLast of [false, true]) {
@@ -195,7 +199,7 @@ export class TopologySimulation implements TaskHost, StoreHost {
     return true;
   }
 
-  async #drain(task: Task): Promise<Checkpoint | undefined> {
+  async #drain(task: StreamTask): Promise<StreamTaskCheckpoint | undefined> {
     for (;;) {
       const checkpoint = task.checkpoint();
       if (!task.state.isDraining) return checkpoint;
@@ -203,18 +207,26 @@ export class TopologySimulation implements TaskHost, StoreHost {
     }
   }
 
-  #reportIdleInputs(task: Task): void {
+  #reportIdleInputs(task: StreamTask): void {
     const sinceMs = this.#wallMs - this.plan.graph.settings.idleMs;
     if (sinceMs < this.#startedMs) return;
     const committed = [...this.topics.values()].flatMap(({ partitions }) => partitions);
-    for (const input of idleInputs(this.plan, [task], sinceMs)) {
+    for (const input of idleInputPartitions(this.plan, [task], sinceMs)) {
       const { topic, partition } = input.source;
       const endOffset = this.topic(topic).partition(partition).records.length;
-      input.quiet = { endOffset, sinceMs, peersDelayMs: peersDelayMs(this.plan, topic, committed) };
+      input.quiet = {
+        endOffset,
+        sinceMs,
+        peersDelayMs: peerPartitionDelayMs(this.plan, topic, committed),
+      };
     }
   }
 
-  async #commit(slot: Slot, { task, sources }: Running, checkpoint: Checkpoint): Promise<void> {
+  async #commit(
+    slot: Slot,
+    { task, sources }: Running,
+    checkpoint: StreamTaskCheckpoint,
+  ): Promise<void> {
     // Inject a fault only if records were read or written. A restarted task always commits its
     // watermark again, so crashing on that commit could go on for ever.
     const hasWorked =
@@ -229,7 +241,7 @@ export class TopologySimulation implements TaskHost, StoreHost {
         log.committedOffset = checkpoint.offsets.get(log.topic) ?? 0;
         log.metadata = checkpoint.metadata.get(log.topic);
       }
-      addCounters(this.counters, checkpoint.counters);
+      addStreamsCounters(this.counters, checkpoint.counters);
       this.counters.commits++;
       if (fault !== 'crashesAfterCommit') await checkpoint.apply(lastOffsets);
     }
@@ -247,7 +259,7 @@ export class TopologySimulation implements TaskHost, StoreHost {
     const stage = plan.stages[stageIndex];
     if (stage === undefined || [...plan.topics.keys()].some((topic) => !this.topics.has(topic)))
       throw topologyError('the function must build the same topology each time, with the same id');
-    const localStore = (changelog: string): LocalStore => storage.open(changelog, partition);
+    const localStore = (changelog: string): LocalStateStore => storage.open(changelog, partition);
     for (const changelog of stage.changelogs) {
       const { records } = this.topic(changelog).partition(partition);
       const tail = records.slice(localStore(changelog).position()?.offset);
@@ -263,7 +275,7 @@ export class TopologySimulation implements TaskHost, StoreHost {
     const sources = stage.sources.map(
       ({ topic }) => new MemorySource(this.topic(topic).partition(partition)),
     );
-    return { sources, task: new Task(plan, { stage, partition, sources, localStore }, this) };
+    return { sources, task: new StreamTask(plan, { stage, partition, sources, localStore }, this) };
   }
 
   #newStorage(): MemoryStorage {

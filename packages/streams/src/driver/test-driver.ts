@@ -20,20 +20,20 @@ import { deepCopy, copyIfBytes } from '../copy.ts';
 import { durationToMs } from '../durations.ts';
 import type { Duration } from '../durations.ts';
 import type { StreamsMetrics } from '../metrics.ts';
-import type { Field } from '../operators/operator.ts';
+import type { RecordKeyOrValue } from '../operators/operator.ts';
 import type { DeserializedFields } from '../deserialization.ts';
 import { serializeOutput as plainValue } from '../output-format.ts';
-import { storeOpenerOf } from '../queries.ts';
+import { stateStoreOpenerOf } from '../queries.ts';
 import type { OpenStore } from '../queries.ts';
-import type { Graph } from '../topology/graph.ts';
+import type { TopologyGraph } from '../topology/graph.ts';
 import { TopologyPlan } from '../topology/plan.ts';
-import { decodeFields, topicNameOf } from '../typed-topics.ts';
-import { checkedTimestamp, keyText } from '../values.ts';
-import { compareWithBacklog } from './backlog-runs.ts';
-import type { DriverCall } from './backlog-runs.ts';
+import { decodeRecordKeyAndValue, topicNameOf } from '../typed-topics.ts';
+import { checkedTimestamp, recordKeyToText } from '../values.ts';
+import { compareWithBacklogReplay } from './backlog-runs.ts';
+import type { TestDriverCall } from './backlog-runs.ts';
 import { FaultPicker } from './faults.ts';
 import type { FaultCounts } from './faults.ts';
-import { FaultyRun } from './faulty-run.ts';
+import { FaultInjectedTopologyRun } from './faulty-run.ts';
 import type { LoggedRecord } from './memory-topics.ts';
 import { TopologySimulation } from './simulation.ts';
 
@@ -91,10 +91,10 @@ export class TestDriver {
   /** How many faults of each kind the run with a `seed` has had so far. */
   readonly faults: Readonly<FaultCounts>;
   readonly #clean: TopologySimulation;
-  readonly #faulty: FaultyRun | undefined;
+  readonly #faulty: FaultInjectedTopologyRun | undefined;
   readonly #newPlan: () => TopologyPlan;
   readonly #seed: number;
-  readonly #history: DriverCall[] = [];
+  readonly #history: TestDriverCall[] = [];
   readonly #isTraced: boolean;
   readonly #calls = new Semaphore(1);
   readonly #outputs = new Map<string, { read: number }>();
@@ -130,8 +130,9 @@ export class TestDriver {
     this.#newPlan = newPlan;
     this.#seed = faults.seed;
     this.#clean = new TopologySimulation(newPlan, checkedTimestamp('now', now));
-    this.#faulty = seed === undefined ? undefined : new FaultyRun(this.#clean, newPlan, faults);
-    this.store = storeOpenerOf(this.#clean.plan.graph, async () => this.#clean);
+    this.#faulty =
+      seed === undefined ? undefined : new FaultInjectedTopologyRun(this.#clean, newPlan, faults);
+    this.store = stateStoreOpenerOf(this.#clean.plan.graph, async () => this.#clean);
     for (const [topic, { role }] of this.#clean.plan.topics)
       if (role === 'output') this.#outputs.set(topic, { read: 0 });
   }
@@ -176,7 +177,7 @@ export class TestDriver {
    */
   compareWithBacklog(): Promise<void> {
     return this.#calls.runEagerly(() =>
-      compareWithBacklog(this.#clean, this.#newPlan, this.#history, this.#seed),
+      compareWithBacklogReplay(this.#clean, this.#newPlan, this.#history, this.#seed),
     );
   }
 
@@ -203,7 +204,7 @@ export class TestDriver {
         ({
           ...outputOf(record),
           ...(isTopic(from) && {
-            ...keyAndValue(decodeFields(from, record, undefined)),
+            ...keyAndValue(decodeRecordKeyAndValue(from, record, undefined)),
             headers: stringHeaders({ headers: withoutSchemaIdHeaders(from, record.headers) }),
           }),
           ...(values && { value: values.deserialize(record.value) }),
@@ -235,7 +236,7 @@ export class TestDriver {
           encodeRecord({ takes: 'input', ...definition }, { key, value, headers: list }),
         )
       : {
-          key: copyIfBytes(await fieldOf(key, options.key, keyText)),
+          key: copyIfBytes(await fieldOf(key, options.key, recordKeyToText)),
           value: copyIfBytes(await fieldOf(value, options.value, plainValue)),
           headers: list,
         };
@@ -260,7 +261,7 @@ export class TestDriver {
 
 const keyAndValue = ({ key, value }: DeserializedFields): DeserializedFields => ({ key, value });
 
-const sourcesOf = ({ steps, globalTables }: Graph): Source[] => [
+const sourcesOf = ({ steps, globalTables }: TopologyGraph): Source[] => [
   ...steps.flatMap(({ reads }) => (reads?.kind === 'input' ? reads : [])),
   ...globalTables,
 ];
@@ -268,8 +269,8 @@ const sourcesOf = ({ steps, globalTables }: Graph): Source[] => [
 function fieldOf(
   data: unknown,
   serializer: object | undefined,
-  plain: (data: unknown) => Field,
-): Field | PromiseLike<Field> {
+  plain: (data: unknown) => RecordKeyOrValue,
+): RecordKeyOrValue | PromiseLike<RecordKeyOrValue> {
   if (data === null || data === undefined || data instanceof Uint8Array) return data ?? null;
   return serializer && 'serialize' in serializer && typeof serializer.serialize === 'function'
     ? serializer.serialize(data)

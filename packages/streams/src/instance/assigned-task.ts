@@ -19,10 +19,10 @@ import type {
   TransactionalMember,
 } from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
-import { withRunningCalls } from '../task/running-calls.ts';
-import { Task } from '../task/task.ts';
-import type { Checkpoint } from '../task/task.ts';
-import type { TaskHost } from '../task/task-state.ts';
+import { withRunningUserCallbacks } from '../task/running-calls.ts';
+import { StreamTask } from '../task/task.ts';
+import type { StreamTaskCheckpoint } from '../task/task.ts';
+import type { StreamTaskHost } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import type { InputContinuityCheck } from './continuity.ts';
@@ -37,7 +37,7 @@ interface TaskDeps {
   readonly member: TransactionalMember;
   readonly continuity: InputContinuityCheck;
   readonly restorer: StoreRestorer;
-  readonly host: TaskHost;
+  readonly host: StreamTaskHost;
   readonly hasTakenOver: () => boolean;
 }
 
@@ -46,7 +46,7 @@ export class AssignedTask {
   readonly partition: number;
   readonly sources: readonly OwnedPartition[];
   /** The task itself, which exists only in the states running and finishing. */
-  task: Task | undefined;
+  task: StreamTask | undefined;
   /** Settles when `open` does not write to the local stores any more. */
   opened: Promise<void> = Promise.resolve();
   /** Since when the task's checkpoint has been waiting for asynchronous calls. */
@@ -92,7 +92,7 @@ export class AssignedTask {
       });
       signal.throwIfAborted();
       for (const { topic, position } of sources) this.#committed.set(topic, position);
-      this.task = new Task(plan, { stage, partition, sources, localStore }, host);
+      this.task = new StreamTask(plan, { stage, partition, sources, localStore }, host);
       continuity.markAsRead(sources, this.task.state);
       host.wake();
     } catch (error) {
@@ -103,7 +103,7 @@ export class AssignedTask {
   /** Returns nothing if the task has nothing to commit now. */
   checkpoint(
     continuity: InputContinuityCheck,
-  ): { checkpoint: Checkpoint; progress: CommittableOffset[] } | undefined {
+  ): { checkpoint: StreamTaskCheckpoint; progress: CommittableOffset[] } | undefined {
     const { task, sources } = this;
     if (task === undefined) return undefined;
     for (const source of sources.filter(({ topic }) => !this.#processedTopics.has(topic))) {
@@ -154,7 +154,7 @@ export class AssignedTask {
     if (task !== undefined) {
       const { calls, stepsWithDueTimers: stepsBehind } = task.state;
       const place = { partition, ...(only && { topic: only.topic }) };
-      return withRunningCalls(
+      return withRunningUserCallbacks(
         withUnfinishedWork(activity, stepsBehind > 0 ? 0 : undefined),
         calls,
         place,
@@ -206,7 +206,7 @@ export class AssignedTask {
   }
 
   /** Runs `work`, and retries through cluster outages without a time limit, as a consumer does. */
-  async #retrying(host: TaskHost, work: () => Promise<void>): Promise<void> {
+  async #retrying(host: StreamTaskHost, work: () => Promise<void>): Promise<void> {
     const { signal } = this.#abort;
     for (;;) {
       try {

@@ -16,10 +16,10 @@ import type { Gap, Relevo } from '@relevo/client';
 import { withHealthProblem } from '@relevo/client/internal';
 import type { OwnedPartition } from '@relevo/client/internal';
 import { parseOffsetMetadata } from '../task/partition-clock.ts';
-import type { TaskState } from '../task/task-state.ts';
-import { topologyError, parentsOf, upstreamOf } from '../topology/graph.ts';
+import type { StreamTaskState } from '../task/task-state.ts';
+import { topologyError, parentStepsOf, upstreamStepsOf } from '../topology/graph.ts';
 import type { SubTopology } from '../topology/plan.ts';
-import type { Deployment } from './deployment.ts';
+import type { TopologyDeployment } from './deployment.ts';
 
 const needsRestart = (message: string): Error =>
   withHealthProblem(topologyError(message), { cause: 'stopped', message });
@@ -29,15 +29,15 @@ export class InputContinuityCheck {
   readonly #id: string;
   readonly #inputsTopic: string;
   readonly #topicIds: ReadonlyMap<string, string>;
-  readonly #topics: Deployment['topics'];
-  readonly #plan: Deployment['plan'];
+  readonly #topics: TopologyDeployment['topics'];
+  readonly #plan: TopologyDeployment['plan'];
   /** The names of the stores that each topic feeds. */
   readonly #storesByTopic = new Map<string, readonly string[]>();
   readonly #firstStores: readonly string[];
   /** The hashed names of this topology's state stores, joined by commas. They go into each offset's metadata. */
   readonly #storeList: string | undefined;
 
-  constructor(relevo: Relevo, { plan, topics, topology }: Deployment) {
+  constructor(relevo: Relevo, { plan, topics, topology }: TopologyDeployment) {
     this.#topics = topics;
     this.#relevo = relevo;
     this.#plan = plan;
@@ -50,7 +50,9 @@ export class InputContinuityCheck {
       : undefined;
     for (const step of plan.graph.steps) {
       if (step.store === undefined) continue;
-      for (const topic of upstreamOf(step, parentsOf).flatMap(({ reads }) => reads?.topic ?? []))
+      for (const topic of upstreamStepsOf(step, parentStepsOf).flatMap(
+        ({ reads }) => reads?.topic ?? [],
+      ))
         this.#storesByTopic.set(topic, [...(this.#storesByTopic.get(topic) ?? []), step.store]);
     }
   }
@@ -123,13 +125,13 @@ export class InputContinuityCheck {
   }
 
   /** Notes in an internal topic that we have read these partitions, so that a later offset reset can be detected. */
-  markAsRead(sources: readonly OwnedPartition[], task: TaskState): void {
+  markAsRead(sources: readonly OwnedPartition[], task: StreamTaskState): void {
     for (const { topic, partition } of sources)
       if (this.#storesByTopic.has(topic)) this.#mark(partitionName(topic, partition), task);
   }
 
   /** Notes in an internal topic that this partition has begun to feed the state stores that a deployment added. */
-  markAsFeeding(source: OwnedPartition, task: TaskState): void {
+  markAsFeeding(source: OwnedPartition, task: StreamTaskState): void {
     for (const store of this.#unlistedStores(source))
       this.#mark(`${partitionName(source.topic, source.partition)} ${store}`, task);
   }
@@ -142,7 +144,7 @@ export class InputContinuityCheck {
       : JSON.stringify({ ...parseOffsetMetadata(metadata), stores });
   }
 
-  #mark(key: string, task: TaskState): void {
+  #mark(key: string, task: StreamTaskState): void {
     task.records.push(task.internalRecord(this.#inputsTopic, 0, key, ''));
   }
 

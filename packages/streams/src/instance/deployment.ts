@@ -3,19 +3,28 @@ import type { ListedTopic, Relevo, RelevoError } from '@relevo/client';
 import { clientPortsOf, readTopology, withHealthProblem } from '@relevo/client/internal';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { topologyConflicts, copyConflict } from '../topology/compatibility.ts';
+import { topologyConflicts, topologyEndpointsConflict } from '../topology/compatibility.ts';
 import { unsafeStoreChanges } from '../topology/crossings.ts';
 import { inputTopicsOf, topologyError } from '../topology/graph.ts';
-import type { Graph } from '../topology/graph.ts';
+import type { TopologyGraph } from '../topology/graph.ts';
 import { TopologyPlan } from '../topology/plan.ts';
-import { abandonedTopics, knownVersion, nextStoredTopology } from '../topology/versions.ts';
-import { topicConfigOf, deployedTopic, topicProblem, topicWarnings } from './topic-settings.ts';
+import {
+  abandonedRepartitionTopics,
+  knownTopologyVersion,
+  nextStoredTopology,
+} from '../topology/versions.ts';
+import {
+  topicConfigOf,
+  deployedTopic,
+  topicSettingsProblem,
+  topicDataLossWarnings,
+} from './topic-settings.ts';
 import type { DeployedTopic } from './topic-settings.ts';
-import { topicHistoryProblems, missingInternalTopicProblems } from './history.ts';
-import { admitRevision, areSameRevisions } from './revisions.ts';
+import { topicDiscontinuityProblems, missingInternalTopicProblems } from './history.ts';
+import { admitTopologyRevision, areSameTopologyRevisions } from './revisions.ts';
 import { describeApplicationGroup, hasUnreadEvents } from './unread-events.ts';
 
-export interface Deployment {
+export interface TopologyDeployment {
   readonly plan: TopologyPlan;
   readonly topics: ReadonlyMap<string, DeployedTopic>;
   readonly topology: StoredTopology;
@@ -24,7 +33,10 @@ export interface Deployment {
 }
 
 /** Validates the topology, creates its topics, and stores it. Changes nothing if the validation fails. */
-export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> {
+export async function deployTopology(
+  graph: TopologyGraph,
+  relevo: Relevo,
+): Promise<TopologyDeployment> {
   const { id } = graph.settings;
   const existing = await listTopics(relevo);
   const plan = new TopologyPlan(graph, (topic) => existing.get(topic)?.partitions);
@@ -34,7 +46,7 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
     refuseCopy(graph, previous, described);
     refuse(id, await problemsOf(plan, previous, existing, relevo));
   } else refuse(id, await missingInternalTopicProblems(plan, relevo.admin));
-  const revisions = await admitRevision(previous, described, relevo);
+  const revisions = await admitTopologyRevision(previous, described, relevo);
   const internalTopics = [...described.internalTopics];
   if (described.stores.length > 0) internalTopics.push(graph.inputsTopic);
   const names = [
@@ -63,14 +75,14 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
 
 /** After a rebalance, makes our topology the saved one, unless a newer version of the application is running. */
 export async function activateTopology(
-  { plan, topology, previous }: Deployment,
+  { plan, topology, previous }: TopologyDeployment,
   relevo: Relevo,
   ownId: string,
 ): Promise<void> {
   const { id, epoch = 0 } = topology;
   const stored = await readTopology(relevo, id);
   if (stored === undefined) return;
-  // Check again what `deploy` has checked, because another topology may have started at the same time.
+  // Check again what `deployTopology` has checked, because another topology may have started at the same time.
   refuseCopy(plan.graph, stored, topology);
   const hasVersions = (stored.versions?.length ?? 1) > 1;
   const members = hasVersions ? (await relevo.admin.describeGroup(id)).members : [];
@@ -85,13 +97,15 @@ export async function activateTopology(
   if (hasVersions) {
     const replaced = stored.epoch === epoch ? (previous ?? stored) : stored;
     const existing = await listTopics(relevo);
-    const abandoned = abandonedTopics(replaced, topology).filter((topic) => existing.has(topic));
+    const abandoned = abandonedRepartitionTopics(replaced, topology).filter((topic) =>
+      existing.has(topic),
+    );
     refuse(id, await unreadProblems(plan.graph, abandoned, relevo));
   }
-  const revisions = await admitRevision(stored, topology, relevo, ownId);
+  const revisions = await admitTopologyRevision(stored, topology, relevo, ownId);
   if ((stored.epoch ?? 0) !== epoch)
     await store(relevo, plan.graph, nextStoredTopology(stored, { ...topology, revisions }));
-  else if (!areSameRevisions(revisions, stored.revisions))
+  else if (!areSameTopologyRevisions(revisions, stored.revisions))
     await store(relevo, plan.graph, { ...stored, revisions });
 }
 
@@ -106,10 +120,14 @@ export function reportRefusedDeployment(
 }
 
 /** Refuses what may be another service. The message offers no reset, which would delete the state of the first. */
-function refuseCopy({ settings }: Graph, stored: StoredTopology, next: StoredTopology): void {
-  const conflict = knownVersion(stored, next)
+function refuseCopy(
+  { settings }: TopologyGraph,
+  stored: StoredTopology,
+  next: StoredTopology,
+): void {
+  const conflict = knownTopologyVersion(stored, next)
     ? undefined
-    : copyConflict(stored, next, settings.retiredTopics);
+    : topologyEndpointsConflict(stored, next, settings.retiredTopics);
   if (conflict !== undefined) throw topologyError(`the id "${settings.id}" is taken: ${conflict}`);
 }
 
@@ -121,7 +139,11 @@ function refuse(id: string, problems: readonly string[]): void {
   );
 }
 
-async function store(relevo: Relevo, graph: Graph, topology: StoredTopology): Promise<void> {
+async function store(
+  relevo: Relevo,
+  graph: TopologyGraph,
+  topology: StoredTopology,
+): Promise<void> {
   const producer = relevo.producer();
   try {
     const value = JSON.stringify(topology);
@@ -137,13 +159,13 @@ async function prepareTopics(
   names: readonly string[],
   existing: ReadonlyMap<string, ListedTopic>,
   relevo: Relevo,
-): Promise<Deployment['topics']> {
+): Promise<TopologyDeployment['topics']> {
   const { admin } = relevo;
   const topics = new Map<string, DeployedTopic>();
   const check = async (wanted: readonly string[]): Promise<void> => {
     for (const topic of wanted) topics.set(topic, deployedTopic(await admin.describeTopic(topic)));
     const problems = [...topics].flatMap(
-      ([topic, found]) => topicProblem(plan, topic, found) ?? [],
+      ([topic, found]) => topicSettingsProblem(plan, topic, found) ?? [],
     );
     if (problems.length > 0) throw topologyError(problems.join('\n'));
   };
@@ -161,7 +183,7 @@ async function prepareTopics(
   await check(missing);
   const logger = clientPortsOf(relevo).logger.child({ group: plan.graph.settings.id });
   for (const [topic, found] of topics)
-    for (const why of topicWarnings(plan, topic, found))
+    for (const why of topicDataLossWarnings(plan, topic, found))
       logger.warn('a setting of a topic can lose data', { why });
   return topics;
 }
@@ -183,7 +205,7 @@ async function problemsOf(
 ): Promise<string[]> {
   const next = plan.describe();
   // Skip the compatibility check when rolling back to a topology that has run before.
-  const isKnown = knownVersion(stored, next) !== undefined;
+  const isKnown = knownTopologyVersion(stored, next) !== undefined;
   const problems = isKnown ? [] : topologyConflicts(stored, next, plan.graph.settings.retired);
   problems.push(...unsafeStoreChanges(stored, next));
   // If internal topics are missing, list again: another instance may have just created them.
@@ -196,13 +218,13 @@ async function problemsOf(
       .filter((topic) => present.has(topic))
       .map((topic) => relevo.admin.describeTopic(topic)),
   );
-  problems.push(...topicHistoryProblems(plan.graph, stored, described, boundTopics(plan)));
+  problems.push(...topicDiscontinuityProblems(plan.graph, stored, described, boundTopics(plan)));
   for (const topic of stored.internalTopics) {
     if (plan.topics.has(topic) && !present.has(topic))
       problems.push(`its topic "${topic}" was deleted, or a mirror or restore has left it out`);
   }
   const dropped = isKnown
-    ? abandonedTopics(stored, next)
+    ? abandonedRepartitionTopics(stored, next)
     : stored.internalTopics.filter(
         (topic) => !plan.topics.has(topic) && stored.steps.some(({ reads }) => reads === topic),
       );
@@ -211,7 +233,7 @@ async function problemsOf(
 }
 
 async function unreadProblems(
-  { settings }: Graph,
+  { settings }: TopologyGraph,
   repartitionTopics: readonly string[],
   relevo: Relevo,
 ): Promise<string[]> {

@@ -8,7 +8,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NO_TIME } from '../operators/operator.ts';
 import { RepartitionInput } from '../task/repartition-input.ts';
-import type { Task } from '../task/task.ts';
+import type { StreamTask } from '../task/task.ts';
 import type { MaintenanceDeps } from './maintenance.ts';
 
 const POLL_MS = 20;
@@ -51,5 +51,5 @@ export async function drainRepartitionTopics(deps: DrainDeps): Promise<void> {
   }
 }
 
-const isIdle = ({ isWaiting, state }: Task): boolean =>
+const isIdle = ({ isWaiting, state }: StreamTask): boolean =>
   !isWaiting && !state.isDraining && state.stepsWithDueTimers === 0;

@@ -4,8 +4,8 @@ import type { Consumer, Relevo } from '@relevo/client';
 import { retryUntilAvailable } from '@relevo/client/internal';
 import type { PendingCalls } from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
-import { GlobalStore } from '../state/global-store.ts';
-import type { GlobalSource, GlobalStoreDeps } from '../state/global-store.ts';
+import { GlobalTableStore } from '../state/global-store.ts';
+import type { GlobalTableSource, GlobalStoreDeps } from '../state/global-store.ts';
 
 interface ReaderDeps extends GlobalStoreDeps {
   readonly relevo: Relevo;
@@ -19,14 +19,14 @@ const POLL_MS = 10;
 const SLOW_LOAD_MS = 10_000;
 
 export class GlobalTableReader {
-  readonly store: GlobalStore;
+  readonly store: GlobalTableStore;
   readonly #deps: ReaderDeps;
   readonly #consumer: Consumer;
   /** Resolves when the batch that was consumed last has been applied to the global table. */
   #applying: Promise<void> | undefined;
 
-  constructor(source: GlobalSource, deps: ReaderDeps) {
-    this.store = new GlobalStore(source, deps);
+  constructor(source: GlobalTableSource, deps: ReaderDeps) {
+    this.store = new GlobalTableStore(source, deps);
     this.#deps = deps;
     this.#consumer = deps.relevo.consumer({
       topics: [source.topic],

@@ -5,15 +5,15 @@
  */
 import type { Admin, DescribedTopic } from '@relevo/client';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { forksSince, timelineIdsOf } from '@relevo/domain/timeline';
+import { timelineForksSince, timelineIdsOf } from '@relevo/domain/timeline';
 import { inputTopicsOf } from '../topology/graph.ts';
-import type { Graph } from '../topology/graph.ts';
+import type { TopologyGraph } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { describeApplicationGroup } from './unread-events.ts';
 
 /** Returns error messages if the application's topics were recreated, or failed over or restored inconsistently. */
-export function topicHistoryProblems(
-  { topologyTopic, settings }: Graph,
+export function topicDiscontinuityProblems(
+  { topologyTopic, settings }: TopologyGraph,
   { topicIds = [], timelines = [], internalTopics }: StoredTopology,
   described: readonly DescribedTopic[],
   bound: readonly string[],
@@ -21,7 +21,10 @@ export function topicHistoryProblems(
   const storedIds = new Map([...topicIds, ...timelines]);
   const topics = described.map((one) => {
     const id = storedIds.get(one.topic);
-    return { ...one, forks: id === undefined ? one.timeline.ancestors : forksSince(one, id) };
+    return {
+      ...one,
+      forks: id === undefined ? one.timeline.ancestors : timelineForksSince(one, id),
+    };
   });
   const replaced = topics.filter(
     ({ topic, forks }) =>

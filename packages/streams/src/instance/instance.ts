@@ -18,27 +18,27 @@ import {
   retryUntilAvailable,
 } from '@relevo/client/internal';
 import type { Activity, SchemaRegistryClient, TransactionalMember } from '@relevo/client/internal';
-import { addressOf, memberName } from '@relevo/domain/stream-topology';
+import { streamMemberAddressOf, streamMemberIdPrefix } from '@relevo/domain/stream-topology';
 import type { KeyLocation } from '../api.ts';
-import { Counters, addCounters } from '../metrics.ts';
+import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
 import type { StreamsMetrics } from '../metrics.ts';
-import type { StoreHost } from '../queries.ts';
-import type { GlobalStore } from '../state/global-store.ts';
-import type { LocalStore, Storage } from '../state/local-store.ts';
+import type { StateStoreHost } from '../queries.ts';
+import type { GlobalTableStore } from '../state/global-store.ts';
+import type { LocalStateStore, StateStoreBackend } from '../state/local-store.ts';
 import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
-import type { TaskHost, TopicLimits } from '../task/task-state.ts';
+import type { StreamTaskHost, OutputTopicLimits } from '../task/task-state.ts';
 import { topologyError } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
 import { InputContinuityCheck } from './continuity.ts';
 import { reportRefusedDeployment, activateTopology } from './deployment.ts';
-import type { Deployment } from './deployment.ts';
+import type { TopologyDeployment } from './deployment.ts';
 import { drainRepartitionTopics } from './drain.ts';
 import { GlobalTableReader } from './global-reader.ts';
 import { StoreRestorer } from './restorer.ts';
-import { revisionOf } from './revisions.ts';
-import { StallWatch } from './stall-watch.ts';
-import { NewerVersionWatch } from './newer-version-watch.ts';
+import { topologyRevisionOf } from './revisions.ts';
+import { StreamsStallWatch } from './stall-watch.ts';
+import { NewerTopologyWatch } from './newer-version-watch.ts';
 import { purgeRepartitionTopics, watchIdlePartitions } from './maintenance.ts';
 import type { MaintenanceDeps } from './maintenance.ts';
 
@@ -51,11 +51,11 @@ const POLL_MS = 100;
 const WARN_INTERVAL_MS = 60_000;
 const FAILED_COMMIT_PAUSE_MS = 100;
 
-export class StreamsInstance implements TaskHost, StoreHost {
+export class StreamsInstance implements StreamTaskHost, StateStoreHost {
   readonly plan: TopologyPlan;
   readonly isRealTime = true;
   readonly #relevo: Relevo;
-  readonly #deployment: Deployment;
+  readonly #deployment: TopologyDeployment;
   readonly #clock: Clock;
   readonly #commitWait: CommitWait;
   readonly #member: TransactionalMember;
@@ -65,7 +65,7 @@ export class StreamsInstance implements TaskHost, StoreHost {
   /** The batches that are being applied to global tables. */
   readonly #globalCalls: PendingCalls;
   readonly #stacks = new StackDeduplicator();
-  readonly #counters = new Counters();
+  readonly #counters = new StreamsWorkCounters();
   /** The assigned tasks, in the order in which they will run next. */
   readonly #assigned = new Set<AssignedTask>();
   readonly #warnedMs = new Map<string, number>();
@@ -76,14 +76,14 @@ export class StreamsInstance implements TaskHost, StoreHost {
   #committing: Promise<void> = Promise.resolve();
   /** Resolves when no task that has ended writes to a local store any more. */
   #endedSettled: Promise<void> = Promise.resolve();
-  #standstill: StallWatch | undefined;
-  #supersession: NewerVersionWatch | undefined;
+  #standstill: StreamsStallWatch | undefined;
+  #supersession: NewerTopologyWatch | undefined;
   #activationsRunning = 0;
   #isAwake = false;
   #hasJoined = false;
   #failure: RelevoError | undefined;
 
-  constructor(relevo: Relevo, deployment: Deployment, storage: Storage) {
+  constructor(relevo: Relevo, deployment: TopologyDeployment, storage: StateStoreBackend) {
     const { plan, topology } = deployment;
     const { id, address, transactionTimeoutMs } = plan.graph.settings;
     this.plan = plan;
@@ -98,7 +98,12 @@ export class StreamsInstance implements TaskHost, StoreHost {
     this.#member = memberFactoryOf(relevo)({
       group: id,
       // With a stable name, a restarted instance gets the partitions whose state it has on disk.
-      name: memberName(storage.id, address, topology.epoch, revisionOf(topology).id),
+      name: streamMemberIdPrefix(
+        storage.id,
+        address,
+        topology.epoch,
+        topologyRevisionOf(topology).id,
+      ),
       topics: new Map(
         sources.map((source) => [
           source.topic,
@@ -148,8 +153,8 @@ export class StreamsInstance implements TaskHost, StoreHost {
     const deps = this.#maintenanceDeps(signal);
     watchIdlePartitions(deps);
     purgeRepartitionTopics(deps);
-    this.#supersession = new NewerVersionWatch(deps);
-    this.#standstill = new StallWatch({
+    this.#supersession = new NewerTopologyWatch(deps);
+    this.#standstill = new StreamsStallWatch({
       ...deps,
       assigned: this.#assigned,
       warn: (event, fields) => this.warn(event, fields),
@@ -229,7 +234,7 @@ export class StreamsInstance implements TaskHost, StoreHost {
 
   // ------------------------------------------------------------------------------ for tasks and queries
 
-  get tracing(): TaskHost['tracing'] {
+  get tracing(): StreamTaskHost['tracing'] {
     return this.#member.tracing;
   }
 
@@ -237,7 +242,7 @@ export class StreamsInstance implements TaskHost, StoreHost {
     return this.#member.registry;
   }
 
-  globalStore(name: string): GlobalStore {
+  globalStore(name: string): GlobalTableStore {
     const reader = this.#globals.find(({ store }) => store.source.name === name);
     assert(reader !== undefined, 'each global table has a reader');
     return reader.store;
@@ -251,7 +256,7 @@ export class StreamsInstance implements TaskHost, StoreHost {
     return Math.max(TASK_BYTES_MIN, UNCOMMITTED_BYTES / this.#assigned.size);
   }
 
-  limitsOf(topic: string): TopicLimits {
+  limitsOf(topic: string): OutputTopicLimits {
     return this.#deployment.topics.get(topic) ?? DEFAULT_TOPIC_LIMITS;
   }
 
@@ -275,7 +280,11 @@ export class StreamsInstance implements TaskHost, StoreHost {
       .sort((a, b) => a - b);
   }
 
-  currentStore(stage: SubTopology, changelog: string, partition: number): LocalStore | undefined {
+  currentStore(
+    stage: SubTopology,
+    changelog: string,
+    partition: number,
+  ): LocalStateStore | undefined {
     const isCurrent = this.#member.mayRead() && this.#find(stage, partition)?.task !== undefined;
     return isCurrent ? this.#restorer.localStore(changelog, partition) : undefined;
   }
@@ -291,7 +300,7 @@ export class StreamsInstance implements TaskHost, StoreHost {
     return {
       partition,
       isLocal: owner?.memberId === this.#member.id,
-      address: owner && addressOf(owner.memberId),
+      address: owner && streamMemberAddressOf(owner.memberId),
     };
   }
 
@@ -360,7 +369,7 @@ export class StreamsInstance implements TaskHost, StoreHost {
         await Promise.all(
           taken.map(({ checkpoint }) => checkpoint.apply(rest.splice(0, checkpoint.lists.length))),
         );
-        for (const { checkpoint } of taken) addCounters(this.#counters, checkpoint.counters);
+        for (const { checkpoint } of taken) addStreamsCounters(this.#counters, checkpoint.counters);
         for (const { assigned, progress } of taken) assigned.committed(progress);
         this.#counters.commits++;
       }

@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { Admin } from '@relevo/client';
 import type { TransactionalMember } from '@relevo/client/internal';
-import { peersDelayMs, idleInputs } from '../task/idle-inputs.ts';
-import type { CommittedMetadata } from '../task/idle-inputs.ts';
-import type { Task } from '../task/task.ts';
+import { peerPartitionDelayMs, idleInputPartitions } from '../task/idle-inputs.ts';
+import type { CommittedOffsetMetadata } from '../task/idle-inputs.ts';
+import type { StreamTask } from '../task/task.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 
 export interface MaintenanceDeps {
@@ -13,7 +13,7 @@ export interface MaintenanceDeps {
   readonly admin: Admin;
   readonly member: TransactionalMember;
   readonly signal: AbortSignal;
-  tasks(): readonly Task[];
+  tasks(): readonly StreamTask[];
 }
 
 const QUIET_INTERVAL_MAX_MS = 1_000;
@@ -31,7 +31,7 @@ export function watchIdlePartitions(deps: MaintenanceDeps): void {
   const { plan, admin, member, signal } = deps;
   const { idleMs } = plan.graph.settings;
   if (idleMs === Infinity || plan.timePeers.size === 0) return;
-  let committed: readonly CommittedMetadata[] = [];
+  let committed: readonly CommittedOffsetMetadata[] = [];
   let answeredMs = Date.now();
   let healthySinceMs = answeredMs;
   void runPeriodically(
@@ -40,7 +40,7 @@ export function watchIdlePartitions(deps: MaintenanceDeps): void {
     'could not look for quiet partitions',
     async () => {
       const sinceMs = Date.now() - idleMs;
-      const inputs = idleInputs(plan, deps.tasks(), sinceMs);
+      const inputs = idleInputPartitions(plan, deps.tasks(), sinceMs);
       for (const topic of new Set(inputs.map(({ source }) => source.topic))) {
         const own = new Map(
           inputs
@@ -55,7 +55,7 @@ export function watchIdlePartitions(deps: MaintenanceDeps): void {
         });
         if (Date.now() - answeredMs > OUTAGE_MS) healthySinceMs = Date.now();
         if (healthySinceMs > sinceMs) continue;
-        const delayMs = peersDelayMs(plan, topic, committed);
+        const delayMs = peerPartitionDelayMs(plan, topic, committed);
         for (const { partition, offset: endOffset } of ends) {
           const input = own.get(partition);
           if (input !== undefined) input.quiet = { endOffset, sinceMs, peersDelayMs: delayMs };

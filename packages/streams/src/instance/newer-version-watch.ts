@@ -9,7 +9,7 @@ import type { MaintenanceDeps } from './maintenance.ts';
 
 const INTERVAL_MS = 1_000;
 
-export class NewerVersionWatch {
+export class NewerTopologyWatch {
   problems: readonly HealthProblem[] = [];
   readonly #deps: MaintenanceDeps;
   /** The member epoch at the last answer. The group has the same members until it changes. */

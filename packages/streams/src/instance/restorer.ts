@@ -7,10 +7,15 @@ import { Semaphore } from '@relevo/base/semaphore';
 import { RelevoError, serializers } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 import { clientPortsOf } from '@relevo/client/internal';
-import type { Counters } from '../metrics.ts';
-import type { Change, ChangelogPosition, LocalStore, Storage } from '../state/local-store.ts';
+import type { StreamsWorkCounters } from '../metrics.ts';
+import type {
+  StateStoreWrite,
+  ChangelogPosition,
+  LocalStateStore,
+  StateStoreBackend,
+} from '../state/local-store.ts';
 import { topologyError } from '../topology/graph.ts';
-import type { Deployment } from './deployment.ts';
+import type { TopologyDeployment } from './deployment.ts';
 import type { DeployedTopic } from './topic-settings.ts';
 
 const AT_ONCE_MAX = 4;
@@ -30,13 +35,18 @@ export class StoreRestorer {
   /** When any store last got records, in monotonic ms. */
   lastProgressMs: number = -Infinity;
   readonly #relevo: Relevo;
-  readonly #topics: Deployment['topics'];
-  readonly #storage: Storage;
-  readonly #counters: Counters;
+  readonly #topics: TopologyDeployment['topics'];
+  readonly #storage: StateStoreBackend;
+  readonly #counters: StreamsWorkCounters;
   readonly #turns = new Semaphore(AT_ONCE_MAX);
   readonly #running = new Set<Restore>();
 
-  constructor(relevo: Relevo, { topics }: Deployment, storage: Storage, counters: Counters) {
+  constructor(
+    relevo: Relevo,
+    { topics }: TopologyDeployment,
+    storage: StateStoreBackend,
+    counters: StreamsWorkCounters,
+  ) {
     this.#relevo = relevo;
     this.#topics = topics;
     this.#storage = storage;
@@ -50,7 +60,7 @@ export class StoreRestorer {
     );
   }
 
-  localStore(changelog: string, partition: number): LocalStore {
+  localStore(changelog: string, partition: number): LocalStateStore {
     return this.#storage.open(this.#topic(changelog).id, partition);
   }
 
@@ -93,7 +103,11 @@ export class StoreRestorer {
   }
 
   /** Reads the changelog into the store. Returns the last changes, which the caller must still write. */
-  async #read(restore: Restore, store: LocalStore, signal: AbortSignal): Promise<Change[]> {
+  async #read(
+    restore: Restore,
+    store: LocalStateStore,
+    signal: AbortSignal,
+  ): Promise<StateStoreWrite[]> {
     const {
       topic,
       partition,
@@ -108,7 +122,7 @@ export class StoreRestorer {
       bufferBytes: BUFFER_BYTES,
       signal,
     });
-    let changes: Change[] = [];
+    let changes: StateStoreWrite[] = [];
     let bytes = 0;
     for await (const records of consumer.batches()) {
       this.#counters.recordsRestored += records.length;

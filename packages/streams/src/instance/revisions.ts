@@ -9,8 +9,8 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Relevo } from '@relevo/client';
-import { revisionIdOf } from '@relevo/domain/stream-topology';
-import type { Revision, StoredTopology } from '@relevo/domain/stream-topology';
+import { topologyRevisionIdOf } from '@relevo/domain/stream-topology';
+import type { TopologyRevision, StoredTopology } from '@relevo/domain/stream-topology';
 import { unsafeRepartitions } from '../topology/crossings.ts';
 import type { UnsafeRepartition } from '../topology/crossings.ts';
 import { topologyError } from '../topology/graph.ts';
@@ -24,9 +24,9 @@ const REVISIONS_LENGTH_MAX = 400_000;
 const WAIT_FOR_INSTANCES_MS = 5_000;
 const POLL_MS = 200;
 
-type Crossed = UnsafeRepartition & { readonly revision: Revision };
+type Crossed = UnsafeRepartition & { readonly revision: TopologyRevision };
 
-export const revisionOf = ({ steps }: StoredTopology): Revision => ({
+export const topologyRevisionOf = ({ steps }: StoredTopology): TopologyRevision => ({
   id: createHash('sha256').update(JSON.stringify(steps)).digest('hex').slice(0, 8),
   steps,
   drained: [],
@@ -36,13 +36,13 @@ export const revisionOf = ({ steps }: StoredTopology): Revision => ({
  * Returns the revisions to store with `next`, or throws if it would mix with one of them.
  * `memberId` is given once the instance has joined the group.
  */
-export async function admitRevision(
+export async function admitTopologyRevision(
   stored: StoredTopology | undefined,
   next: StoredTopology,
   relevo: Relevo,
   memberId?: string,
-): Promise<Revision[]> {
-  const own = revisionOf(next);
+): Promise<TopologyRevision[]> {
+  const own = topologyRevisionOf(next);
   if (stored === undefined) return [own];
   // An older release stores no revisions, and its member ids name none.
   const { revisions = [{ id: '', steps: stored.steps, drained: [] }] } = stored;
@@ -62,11 +62,14 @@ export async function admitRevision(
 }
 
 /** Whether two lists differ at most in their order. */
-export const areSameRevisions = (a: readonly Revision[], b: readonly Revision[] = []): boolean =>
+export const areSameTopologyRevisions = (
+  a: readonly TopologyRevision[],
+  b: readonly TopologyRevision[] = [],
+): boolean =>
   a.length === b.length &&
   a.every((revision) => b.some((other) => isSameRevision(revision, other)));
 
-const isSameRevision = (a: Revision, b: Revision): boolean =>
+const isSameRevision = (a: TopologyRevision, b: TopologyRevision): boolean =>
   a.id === b.id && a.drained.length === b.drained.length;
 
 async function untilApart(
@@ -95,7 +98,7 @@ async function untilApart(
     const isLastTry = waitedMs >= WAIT_FOR_INSTANCES_MS;
     const rivals = rivalsOf(group, memberId).flatMap((member) => {
       const crossing = crossed.find(
-        ({ revision }) => revision.id === revisionIdOf(member.memberId),
+        ({ revision }) => revision.id === topologyRevisionIdOf(member.memberId),
       );
       return crossing ? { crossing, isDisconnected: member.isDisconnected } : [];
     });
@@ -122,6 +125,6 @@ async function untilApart(
 function rivalsOf({ members }: GroupState, ownId: string | undefined): GroupState['members'] {
   const { joinedMs: ownMs = Infinity } = members.find(({ memberId }) => memberId === ownId) ?? {};
   return members.filter(
-    ({ memberId, joinedMs }) => joinedMs <= ownMs || revisionIdOf(memberId) === '',
+    ({ memberId, joinedMs }) => joinedMs <= ownMs || topologyRevisionIdOf(memberId) === '',
   );
 }

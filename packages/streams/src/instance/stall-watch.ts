@@ -1,9 +1,9 @@
 /** Logs warnings when an instance stops committing, or when its event time stops advancing. */
 import { partitionName } from '@relevo/base/ids';
 import { partitionEventTimes } from '@relevo/domain/stream-times';
-import type { StoredStore } from '@relevo/domain/stream-topology';
+import type { StoredStateStoreInfo } from '@relevo/domain/stream-topology';
 import type { StreamsMetrics } from '../metrics.ts';
-import type { TaskHost } from '../task/task-state.ts';
+import type { StreamTaskHost } from '../task/task-state.ts';
 import type { AssignedTask } from './assigned-task.ts';
 import { runPeriodically } from './maintenance.ts';
 import type { MaintenanceDeps } from './maintenance.ts';
@@ -11,14 +11,14 @@ import type { MaintenanceDeps } from './maintenance.ts';
 const INTERVAL_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 
-interface StandstillDeps extends MaintenanceDeps, Pick<TaskHost, 'warn'> {
+interface StandstillDeps extends MaintenanceDeps, Pick<StreamTaskHost, 'warn'> {
   readonly assigned: ReadonlySet<AssignedTask>;
 }
 
-export class StallWatch {
+export class StreamsStallWatch {
   times: StreamsMetrics['times'] = [];
   readonly #deps: StandstillDeps;
-  readonly #stores: readonly StoredStore[];
+  readonly #stores: readonly StoredStateStoreInfo[];
   #timesReadMs = 0;
 
   constructor(deps: StandstillDeps) {

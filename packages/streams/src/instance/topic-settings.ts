@@ -2,11 +2,11 @@
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { DescribedTopic, TopicConfig } from '@relevo/client';
 import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
-import type { TopicLimits } from '../task/task-state.ts';
-import { inputTopicsOf, upstreamOf } from '../topology/graph.ts';
+import type { OutputTopicLimits } from '../task/task-state.ts';
+import { inputTopicsOf, upstreamStepsOf } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 
-export interface DeployedTopic extends TopicLimits {
+export interface DeployedTopic extends OutputTopicLimits {
   readonly topicId: string;
   readonly timelineId: string;
   /** Identifies the topic in local stores. It changes at a failover or restore, so that old state is not reused. */
@@ -72,7 +72,7 @@ export function deployedTopic({
   };
 }
 
-export function topicProblem(
+export function topicSettingsProblem(
   plan: TopologyPlan,
   topic: string,
   found: DeployedTopic,
@@ -89,7 +89,7 @@ export function topicProblem(
 }
 
 /** Yields warnings about topic settings that can lose data, such as retention on a table's topic. */
-export function* topicWarnings(
+export function* topicDataLossWarnings(
   plan: TopologyPlan,
   topic: string,
   found: DeployedTopic,
@@ -101,7 +101,7 @@ export function* topicWarnings(
     (step) =>
       step.store !== undefined &&
       inputTopicsOf(
-        upstreamOf(step, (each) => (each !== step && each.store ? [] : each.inputs)),
+        upstreamStepsOf(step, (each) => (each !== step && each.store ? [] : each.inputs)),
       ).includes(topic),
   );
   const isGlobal = plan.graph.globalTables.some((table) => table.topic === topic);

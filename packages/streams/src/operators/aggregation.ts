@@ -1,7 +1,7 @@
 /** Implements `count`, `reduce` and `aggregate` behind one interface, which tables, windows and sessions share. */
 import type { RecordInfo, StateSerializer } from '../api.ts';
 import { packForStore, unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import { deepCopy } from '../copy.ts';
 import { requireNonThenable } from './operator.ts';
 import type { Event } from './operator.ts';
@@ -9,18 +9,18 @@ import type { Event } from './operator.ts';
 /** The functions of an aggregation. If the user gave a serializer, they take and return serialized aggregates. */
 export interface Aggregation {
   readonly label: string;
-  readonly codec?: Codec;
+  readonly codec?: StateStoreCodec;
   /** Adds an event to the aggregate `sum`, and returns the new aggregate. `sum` is undefined for the first event. */
   add(sum: unknown, event: Event): unknown;
   merge(earlier: unknown, later: unknown): unknown;
 }
 
-export type Combine = (left: unknown, right: unknown) => unknown;
+export type CombineValues = (left: unknown, right: unknown) => unknown;
 
 export interface AnyAggregator {
   readonly initial: () => unknown;
   readonly add: (sum: unknown, value: unknown, record: RecordInfo) => unknown;
-  readonly merge?: Combine;
+  readonly merge?: CombineValues;
   readonly storedAs?: StateSerializer<unknown>;
 }
 
@@ -33,7 +33,7 @@ export const COUNT_AGGREGATION: Aggregation = {
   merge: (earlier, later) => Number(earlier) + Number(later),
 };
 
-export const reduceAggregation = (reduce: Combine, codec: Codec): Aggregation => ({
+export const reduceAggregation = (reduce: CombineValues, codec: StateStoreCodec): Aggregation => ({
   label: 'reduce',
   codec,
   add: (packed, { value }) =>
@@ -42,7 +42,10 @@ export const reduceAggregation = (reduce: Combine, codec: Codec): Aggregation =>
     updated(codec, earlier, (sum) => reduce(sum, unpackFromStore(codec, later))),
 });
 
-export const customAggregation = (aggregator: AnyAggregator, codec: Codec): Aggregation => ({
+export const customAggregation = (
+  aggregator: AnyAggregator,
+  codec: StateStoreCodec,
+): Aggregation => ({
   label: 'aggregate',
   codec,
   // Copy the initial value: `initial()` may return a shared object, and `add` may mutate it.
@@ -53,7 +56,11 @@ export const customAggregation = (aggregator: AnyAggregator, codec: Codec): Aggr
 });
 
 /** Updates a stored aggregate. Throws if that introduces a NaN, which would stay in it for ever. */
-function updated(codec: Codec, packed: unknown, update: (sum: unknown) => unknown): unknown {
+function updated(
+  codec: StateStoreCodec,
+  packed: unknown,
+  update: (sum: unknown) => unknown,
+): unknown {
   const before = unpackFromStore(codec, packed);
   const hadNaN = hasNaN(before, 0);
   const sum = requireNonThenable(update(before));

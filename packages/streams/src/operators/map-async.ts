@@ -8,15 +8,15 @@ import { deferred, errorKind, isUnrecoverable, onAbort } from '@relevo/client/in
 import type { AsyncCall, RecordInfo } from '../api.ts';
 import { PreservedValue } from '../copy.ts';
 import { durationText } from '../durations.ts';
-import type { RunningCall } from '../task/running-calls.ts';
-import { withComputedValue, withPreservedValue } from './operator.ts';
+import type { RunningUserCallback } from '../task/running-calls.ts';
+import { eventWithComputedValue, eventWithPreservedValue } from './operator.ts';
 import type { CreateOperator, Event, OperatorContext } from './operator.ts';
-import { OrderedCalls } from './ordered-calls.ts';
+import { OrderedAsyncCalls } from './ordered-calls.ts';
 
-export type AsyncHandler = (value: unknown, record: RecordInfo & AsyncCall) => unknown;
+export type MapAsyncHandler = (value: unknown, record: RecordInfo & AsyncCall) => unknown;
 
 interface AsyncStep {
-  readonly handler: AsyncHandler;
+  readonly handler: MapAsyncHandler;
   readonly concurrency: number;
   readonly timeoutMs: number | undefined;
   readonly attempts: number;
@@ -30,7 +30,7 @@ const RANDOM = { float: Math.random };
 export function mapAsync(step: AsyncStep): CreateOperator {
   const allTasks = new Semaphore(step.concurrency);
   return (context) => {
-    const calls = new OrderedCalls(context, step.concurrency * BACKLOG_FACTOR);
+    const calls = new OrderedAsyncCalls(context, step.concurrency * BACKLOG_FACTOR);
     const lastByKey = new Map<string | null, Promise<void>>();
 
     const run = async (event: Event): Promise<PreservedValue> => {
@@ -42,7 +42,9 @@ export function mapAsync(step: AsyncStep): CreateOperator {
     return {
       onEvent(event) {
         const ended: Promise<void> = calls
-          .add(event, run(event), (output) => context.emit(withComputedValue(event, output.get())))
+          .add(event, run(event), (output) =>
+            context.emit(eventWithComputedValue(event, output.get())),
+          )
           .then(() => {
             if (lastByKey.get(event.key) === ended) lastByKey.delete(event.key);
           });
@@ -61,7 +63,7 @@ async function callWithRetries(
 ): Promise<PreservedValue> {
   const { signal, calls } = context.task;
   const hasTimeout = step.timeoutMs !== undefined;
-  const running: RunningCall = { call: 'mapAsync', origin: event.origin, hasTimeout };
+  const running: RunningUserCallback = { call: 'mapAsync', origin: event.origin, hasTimeout };
   calls.add(running);
   try {
     for (let attempt = 1; ; attempt++) {
@@ -69,7 +71,7 @@ async function callWithRetries(
         signal.throwIfAborted();
         // An attempt that has timed out may still run, and change its value.
         const value = attempt > 1 && hasTimeout ? input.copy() : input.get();
-        return await callOnce(step, withPreservedValue(event, value), attempt, signal);
+        return await callOnce(step, eventWithPreservedValue(event, value), attempt, signal);
       } catch (error) {
         if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
         context.warn('a call failed, trying again', messageOf(error), error);

@@ -1,15 +1,15 @@
 /** An operator is one step of the topology in one task. */
 import { types } from 'node:util';
 import { parseOriginOf } from '@relevo/client/internal';
-import type { DeadLetter, PreparedRecord, Readings } from '@relevo/client/internal';
+import type { DeadLetter, PreparedRecord, SchemaTransformReadings } from '@relevo/client/internal';
 import type { RecordInfo, Windowed } from '../api.ts';
-import type { Codec } from '../codec.ts';
-import type { Settings } from '../options.ts';
-import type { Spans } from '../spans.ts';
+import type { StateStoreCodec } from '../codec.ts';
+import type { ResolvedStreamsSettings } from '../options.ts';
+import type { StreamsTraceSpans } from '../spans.ts';
 import type { KeyRange } from '../state/local-store.ts';
-import type { Store } from '../state/store.ts';
-import type { Timers } from '../state/timers.ts';
-import type { RunningCall } from '../task/running-calls.ts';
+import type { TaskStateStore } from '../state/store.ts';
+import type { StateStoreTimers } from '../state/timers.ts';
+import type { RunningUserCallback } from '../task/running-calls.ts';
 import { isThenable } from '../values.ts';
 
 export interface Event<Key = string | null> extends RecordInfo<Key> {
@@ -19,7 +19,7 @@ export interface Event<Key = string | null> extends RecordInfo<Key> {
   /** The input record behind this event, for dead letters. Undefined after a repartition, aggregation or timer. */
   readonly origin: Omit<DeadLetter, 'error'> | undefined;
   /** The transforms that the input topic's schemas applied to the key and value of the original record. */
-  readonly read?: Readings | undefined;
+  readonly read?: SchemaTransformReadings | undefined;
 }
 
 export interface Operator {
@@ -39,9 +39,9 @@ export interface Operator {
 }
 
 export interface OperatorContext {
-  readonly store: Store;
-  readonly timers: Timers;
-  readonly closedWindows: Timers;
+  readonly store: TaskStateStore;
+  readonly timers: StateStoreTimers;
+  readonly closedWindows: StateStoreTimers;
   /** The watermark: the event time that all partitions feeding this operator have reached. */
   readonly watermarkMs: number;
   /** Whether this operator gets events from several partitions or branches, so their order is not deterministic. */
@@ -65,25 +65,25 @@ export interface OperatorContext {
   failed(event: Event, error: unknown): void;
 }
 
-export type Field = string | Uint8Array | null;
+export type RecordKeyOrValue = string | Uint8Array | null;
 
 export interface TaskContext {
-  readonly settings: Settings;
+  readonly settings: ResolvedStreamsSettings;
   /** Whether the task has ended, so that no more of its work will be committed. */
   readonly isOver: boolean;
   /** Whether the current event's timestamp is an outlier, ahead of the records around it in its partition. */
   isEventAhead: boolean;
   readonly wallMs: number;
   readonly signal: AbortSignal;
-  readonly spans: Spans | undefined;
+  readonly spans: StreamsTraceSpans | undefined;
   /** Operators list each asynchronous call of the user's code here while it runs. */
-  readonly calls: Set<RunningCall>;
+  readonly calls: Set<RunningUserCallback>;
   globalRow(table: string, key: string): unknown;
   /** Queues an output record for the next commit. Throws if it breaks a limit of the topic, such as its size. */
   write(
     topic: string,
-    key: Field,
-    value: Field,
+    key: RecordKeyOrValue,
+    value: RecordKeyOrValue,
     record: Omit<RecordInfo, 'key'>,
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void;
@@ -96,37 +96,37 @@ export type CreateOperator = (context: OperatorContext) => Operator;
 export type EventHandler<Result = unknown> = (value: unknown, record: RecordInfo) => Result;
 
 /** How queries read the entries of an operator's store. */
-export type StoreLayout = RowLayout | WindowLayout;
+export type StoreLayout = KeyValueStoreLayout | WindowStoreLayout;
 
-export interface RowLayout {
+export interface KeyValueStoreLayout {
   readonly kind: 'rows';
   /** A row is stored under this prefix followed by its key. */
   readonly prefix: string;
-  readonly codec: Codec;
+  readonly codec: StateStoreCodec;
 }
 
 /** Tells queries how to find and read the windows in an operator's state store. */
-export interface WindowLayout {
+export interface WindowStoreLayout {
   readonly kind: 'windows';
-  readonly codec: Codec;
+  readonly codec: StateStoreCodec;
   /** The session gap, or 0 for other windows. A record this close to a session belongs to it. */
   readonly gapMs: number;
-  overlaps(window: Windowed<unknown>, period: Period): boolean;
+  overlaps(window: Windowed<unknown>, period: EventTimeRange): boolean;
   /** Looks up a key's windows in or near a time range. Returns undefined if the caller must scan the store instead. */
   find(
     read: (entry: string) => unknown,
     key: string,
-    period: Period,
+    period: EventTimeRange,
   ): Windowed<unknown>[] | undefined;
   /** The key ranges to scan: open windows and then closed ones, so that a window closing meanwhile is not missed. */
-  ranges(period: Period): readonly KeyRange[];
+  ranges(period: EventTimeRange): readonly KeyRange[];
   /** Whether the test driver should ignore this store entry when comparing runs, as it depends on timing. */
   isIncidental?(entry: string): boolean;
   windowsIn(entry: string, value: unknown): Windowed<unknown>[];
 }
 
 /** A time range that includes `fromMs` and excludes `toMs`. */
-export interface Period {
+export interface EventTimeRange {
   readonly fromMs: number;
   readonly toMs: number;
 }
@@ -134,7 +134,7 @@ export interface Period {
 export const NO_HEADERS: Event['headers'] = [];
 export const NO_TIME = -1;
 
-export const withValue = (
+export const eventWithValue = (
   { key, timestamp, headers, partitionTimeMs, origin, read }: Event,
   value: unknown,
 ): Event => ({
@@ -148,17 +148,17 @@ export const withValue = (
 });
 
 /** Returns the event with a value from a `PreservedValue`, which mostly is the one that it has. */
-export const withPreservedValue = (event: Event, value: unknown): Event =>
-  Object.is(value, event.value) ? event : withValue(event, value);
+export const eventWithPreservedValue = (event: Event, value: unknown): Event =>
+  Object.is(value, event.value) ? event : eventWithValue(event, value);
 
 /** Copies the event with a new value, and marks that value as computed by the user's code. */
-export function withComputedValue(event: Event, value: unknown): Event {
-  const next = withValue(event, value);
+export function eventWithComputedValue(event: Event, value: unknown): Event {
+  const next = eventWithValue(event, value);
   return next.read ? { ...next, read: { ...next.read, isRemade: true } } : next;
 }
 
 /** Creates an event without headers or an input record, such as the result of a window or a timer. */
-export const resultEvent = (
+export const createResultEvent = (
   key: string | null,
   value: unknown,
   timestamp: number,

@@ -13,7 +13,7 @@ interface Call {
   watermarkMs?: number;
 }
 
-export class OrderedCalls {
+export class OrderedAsyncCalls {
   readonly #context: OperatorContext;
   readonly #backlogMax: number;
   readonly #calls = new Fifo<Call>();

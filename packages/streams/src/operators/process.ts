@@ -9,14 +9,19 @@
 import { invalidArgument } from '@relevo/client/internal';
 import type { KeyedProcessor, KeyedStep } from '../api.ts';
 import { packForStore, unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import { PreservedValue } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import { checkedTimestamp } from '../values.ts';
-import { NO_TIME, withComputedValue, resultEvent, requireSynchronous } from './operator.ts';
-import type { CreateOperator, Event, RowLayout } from './operator.ts';
+import {
+  NO_TIME,
+  eventWithComputedValue,
+  createResultEvent,
+  requireSynchronous,
+} from './operator.ts';
+import type { CreateOperator, Event, KeyValueStoreLayout } from './operator.ts';
 
-export type AnyProcessor = KeyedProcessor<unknown, string, unknown, unknown>;
+export type AnyKeyedProcessor = KeyedProcessor<unknown, string, unknown, unknown>;
 type Step = KeyedStep<string, unknown, unknown>;
 
 /** Limits how many overdue timers fire before one record, since each could set another timer without end. */
@@ -24,10 +29,14 @@ const OVERDUE_MAX = 10_000;
 const USED_TOO_LATE =
   'the step is used after onRecord or onTimer has returned; to wait for something, put mapAsync before process';
 
-export const processLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix: ':', codec });
+export const processorStoreLayout = (codec: StateStoreCodec): KeyValueStoreLayout => ({
+  kind: 'rows',
+  prefix: ':',
+  codec,
+});
 
-export const processOperator =
-  (processor: AnyProcessor, codec: Codec): CreateOperator =>
+export const keyedProcessorOperator =
+  (processor: AnyKeyedProcessor, codec: StateStoreCodec): CreateOperator =>
   (context) => {
     const { store, timers, task } = context;
 
@@ -57,7 +66,7 @@ export const processOperator =
         state: unpackFromStore(codec, store.get(`:${key}`)),
         emit(value) {
           const kept = new PreservedValue(value);
-          defer(() => context.emit(withComputedValue(event, kept.get())));
+          defer(() => context.emit(eventWithComputedValue(event, kept.get())));
         },
         setTimer(time) {
           const timeMs = checkedTimestamp('a timer', time);
@@ -96,8 +105,11 @@ export const processOperator =
     };
 
     const onTimer = (timeMs: number, key: string, setAtMs: unknown): void =>
-      void call(key, resultEvent(key, null, timeMs, Number(setAtMs) || NO_TIME), timeMs, (step) =>
-        processor.onTimer?.(step),
+      void call(
+        key,
+        createResultEvent(key, null, timeMs, Number(setAtMs) || NO_TIME),
+        timeMs,
+        (step) => processor.onTimer?.(step),
       );
 
     return {

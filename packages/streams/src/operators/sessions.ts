@@ -12,18 +12,18 @@
  */
 import type { Windowed } from '../api.ts';
 import { unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import {
   CLOSED_WINDOW_PREFIX,
-  TIMER_PREFIX,
+  TIMER_KEY_PREFIX,
   closedWindowKey,
   timerKey,
   timerName,
 } from '../state/timers.ts';
 import type { SessionWindows } from '../windows.ts';
 import type { Aggregation } from './aggregation.ts';
-import { resultEvent, currentEventTime } from './operator.ts';
-import type { CreateOperator, OperatorContext, WindowLayout } from './operator.ts';
+import { createResultEvent, currentEventTime } from './operator.ts';
+import type { CreateOperator, OperatorContext, WindowStoreLayout } from './operator.ts';
 
 type Session = readonly [start: number, end: number, sum: unknown];
 /** The indexes into a `Session`. Every event reads sessions, and indexing is faster than destructuring. */
@@ -70,7 +70,7 @@ export const sessionWindowOperator =
         context.store.set(entry, all);
         if (isNew) context.timers.set(timerKey(end + 1, key), 0);
         if (!isFinal)
-          context.emit(resultEvent(key, unpacked(key, session, aggregation), end, closedMs));
+          context.emit(createResultEvent(key, unpacked(key, session, aggregation), end, closedMs));
       },
       onTimer(timeMs, key) {
         const entry = `:${key}`;
@@ -80,7 +80,7 @@ export const sessionWindowOperator =
         if (end >= timeMs) return context.timers.set(timerKey(end + 1, key), 0);
         context.store.set(entry, later.length > 0 ? later : undefined);
         if (retentionMs > 0) retain(context, key, first, retentionMs);
-        if (isFinal) context.emit(resultEvent(key, unpacked(key, first, aggregation), end));
+        if (isFinal) context.emit(createResultEvent(key, unpacked(key, first, aggregation), end));
       },
       onExpired(timeMs, key) {
         if (context.store.get(`=${key}`) === timeMs) context.store.set(`=${key}`, undefined);
@@ -88,7 +88,10 @@ export const sessionWindowOperator =
     };
   };
 
-export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowLayout => ({
+export const sessionWindowStoreLayout = (
+  { gapMs }: SessionWindows,
+  codec: StateStoreCodec,
+): WindowStoreLayout => ({
   kind: 'windows',
   codec,
   gapMs,
@@ -109,7 +112,7 @@ export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowL
     { after: closedWindowKey(fromMs, ''), before: closedWindowKey(Number.MAX_SAFE_INTEGER, '') },
   ],
   // The test driver must not compare timers, whose times depend on the order of the records.
-  isIncidental: (entry) => entry.startsWith(TIMER_PREFIX),
+  isIncidental: (entry) => entry.startsWith(TIMER_KEY_PREFIX),
   windowsIn: (entry, value) =>
     entry.startsWith(CLOSED_WINDOW_PREFIX)
       ? [windowed(timerName(entry), (value as Closed).session)]

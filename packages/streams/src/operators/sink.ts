@@ -8,7 +8,7 @@ import { withKeyTransformNoted } from '../typed-topics.ts';
 import { checkedTimestamp, isThenable } from '../values.ts';
 import { requireNonThenable } from './operator.ts';
 import type { CreateOperator, Event, EventHandler } from './operator.ts';
-import { OrderedCalls } from './ordered-calls.ts';
+import { OrderedAsyncCalls } from './ordered-calls.ts';
 
 export type AnySinkOptions = SinkOptions<unknown, string | null>;
 export type TypedSinkOptions = WithoutSerializers<AnySinkOptions> & { readonly key?: EventHandler };
@@ -24,7 +24,7 @@ export function sinkOperator(topic: string, options: AnySinkOptions): CreateOper
     return values === undefined ? serializeOutput(value) : owned(values.serialize(value));
   };
   return (context) => {
-    const calls = new OrderedCalls(context, SERIALIZING_MAX);
+    const calls = new OrderedAsyncCalls(context, SERIALIZING_MAX);
     const write = (record: Omit<RecordInfo, 'key'>, key: unknown, value: unknown): void =>
       context.task.write(
         topic,

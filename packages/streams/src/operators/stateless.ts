@@ -1,9 +1,9 @@
-import { packEvent, storedTransformsOf, unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
-import { withDerivedValue, withMappedValue } from '../constants.ts';
+import { packEventValueForStore, storedSchemaTransformsOf, unpackFromStore } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
+import { eventWithDerivedValue, eventWithMappedValue } from '../constants.ts';
 import { PreservedValue } from '../copy.ts';
-import { keyText } from '../values.ts';
-import { requireNonThenable, requireSynchronous, withValue } from './operator.ts';
+import { recordKeyToText } from '../values.ts';
+import { requireNonThenable, requireSynchronous, eventWithValue } from './operator.ts';
 import type { CreateOperator, EventHandler } from './operator.ts';
 
 export const passThrough: CreateOperator = (context) => ({
@@ -14,7 +14,9 @@ export const map =
   (handler: EventHandler): CreateOperator =>
   (context) => ({
     onEvent: (event) =>
-      context.emit(withMappedValue(event, (value) => requireSynchronous(handler(value, event)))),
+      context.emit(
+        eventWithMappedValue(event, (value) => requireSynchronous(handler(value, event))),
+      ),
   });
 
 export const flatMap =
@@ -24,7 +26,7 @@ export const flatMap =
       const resultsOf = (value: unknown): unknown[] =>
         itemsOf(requireNonThenable(handler(value, event)));
       for (const [index, result] of resultsOf(event.value).entries())
-        context.emit(withDerivedValue(event, (value) => resultsOf(value)[index], result));
+        context.emit(eventWithDerivedValue(event, (value) => resultsOf(value)[index], result));
     },
   });
 
@@ -52,7 +54,7 @@ export const keyBy =
     onEvent(event) {
       const { value, timestamp, headers, partitionTimeMs, origin, read } = event;
       context.emit({
-        key: keyText(requireNonThenable(handler(value, event))),
+        key: recordKeyToText(requireNonThenable(handler(value, event))),
         value,
         timestamp,
         headers,
@@ -83,23 +85,23 @@ export const peek =
   });
 
 export const repartition =
-  (topic: string, needsValues: boolean, codec: Codec): CreateOperator =>
+  (topic: string, needsValues: boolean, codec: StateStoreCodec): CreateOperator =>
   (context) => ({
     onEvent: (event) =>
       context.task.repartition(
         topic,
-        withValue(event, needsValues ? packEvent(codec, event) : null),
+        eventWithValue(event, needsValues ? packEventValueForStore(codec, event) : null),
         context.watermarkMs,
       ),
   });
 
 export const readRepartitioned =
-  (codec: Codec): CreateOperator =>
+  (codec: StateStoreCodec): CreateOperator =>
   (context) => ({
     onEvent(event) {
       const value = unpackFromStore(codec, event.value);
-      const read = storedTransformsOf(codec, event.value, value);
+      const read = storedSchemaTransformsOf(codec, event.value, value);
       if (read !== undefined) context.emit({ ...event, value, read });
-      else context.emit(value === event.value ? event : withValue(event, value));
+      else context.emit(value === event.value ? event : eventWithValue(event, value));
     },
   });

@@ -3,25 +3,39 @@
  * by key. A filtered, mapped or joined table has no store, and computes its rows from its inputs.
  */
 import { packForStore, unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
-import { withMappedValue } from '../constants.ts';
-import { keyText } from '../values.ts';
-import type { Aggregation, Combine } from './aggregation.ts';
-import { resultEvent, requireNonThenable, requireSynchronous, withValue } from './operator.ts';
-import type { CreateOperator, EventHandler, OperatorContext, RowLayout } from './operator.ts';
+import type { StateStoreCodec } from '../codec.ts';
+import { eventWithMappedValue } from '../constants.ts';
+import { recordKeyToText } from '../values.ts';
+import type { Aggregation, CombineValues } from './aggregation.ts';
+import {
+  createResultEvent,
+  requireNonThenable,
+  requireSynchronous,
+  eventWithValue,
+} from './operator.ts';
+import type {
+  CreateOperator,
+  EventHandler,
+  OperatorContext,
+  KeyValueStoreLayout,
+} from './operator.ts';
 
 export type JoinKind = 'join' | 'leftJoin' | 'outerJoin';
 export type RowHandler = (value: unknown, row: { readonly key: string }) => unknown;
 
 /** Whether this kind of join emits a record that has no match. `side` is 0 for a left record, and 1 for a right one. */
-export const keepsUnmatched = (kind: JoinKind, side: number): boolean =>
+export const joinKeepsUnmatched = (kind: JoinKind, side: number): boolean =>
   kind === 'outerJoin' || (kind === 'leftJoin' && side === 0);
 
-export const tableLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix: '', codec });
+export const tableStoreLayout = (codec: StateStoreCodec): KeyValueStoreLayout => ({
+  kind: 'rows',
+  prefix: '',
+  codec,
+});
 
 /** A table with a store. Each row is its key's aggregate or, without an aggregation, its last value. */
-export const storedTable =
-  (codec: Codec, aggregation?: Aggregation): CreateOperator =>
+export const storedTableOperator =
+  (codec: StateStoreCodec, aggregation?: Aggregation): CreateOperator =>
   (context) => ({
     lookUp: (key) => unpackFromStore(codec, context.store.get(key)),
     onEvent(event) {
@@ -34,13 +48,13 @@ export const storedTable =
       context.store.set(key, row ?? undefined);
       context.emit(
         aggregation
-          ? resultEvent(key, unpackFromStore(codec, row), timestamp, partitionTimeMs)
-          : withValue(event, event.value ?? null),
+          ? createResultEvent(key, unpackFromStore(codec, row), timestamp, partitionTimeMs)
+          : eventWithValue(event, event.value ?? null),
       );
     },
   });
 
-export const mappedTable =
+export const mappedTableOperator =
   (map: RowHandler): CreateOperator =>
   (context) => {
     const rowOf = (key: string, value: unknown): unknown =>
@@ -50,21 +64,21 @@ export const mappedTable =
       onEvent(event) {
         if (context.hasKey(event))
           context.emit(
-            withMappedValue(event, (value) => rowOf(event.key, value ?? undefined) ?? null),
+            eventWithMappedValue(event, (value) => rowOf(event.key, value ?? undefined) ?? null),
           );
       },
     };
   };
 
 /** Joins two tables by key. `isSelfJoin` says that both are derived from the same state store. */
-export const joinedTables =
-  (kind: JoinKind, join: Combine, isSelfJoin: boolean): CreateOperator =>
+export const tableJoinOperator =
+  (kind: JoinKind, join: CombineValues, isSelfJoin: boolean): CreateOperator =>
   (context) => {
     const rowOf = (left: unknown, right: unknown): unknown => {
       const exists =
         left === undefined
-          ? right !== undefined && keepsUnmatched(kind, 1)
-          : right !== undefined || keepsUnmatched(kind, 0);
+          ? right !== undefined && joinKeepsUnmatched(kind, 1)
+          : right !== undefined || joinKeepsUnmatched(kind, 0);
       return exists ? (requireSynchronous(join(left, right)) ?? undefined) : undefined;
     };
     return {
@@ -76,38 +90,38 @@ export const joinedTables =
         const other = context.lookUp(1 - side, event.key);
         if (
           other === undefined &&
-          !keepsUnmatched(kind, side) &&
+          !joinKeepsUnmatched(kind, side) &&
           !(isSelfJoin && own === undefined)
         )
           return;
         context.emit(
-          withValue(event, (side === 0 ? rowOf(own, other) : rowOf(other, own)) ?? null),
+          eventWithValue(event, (side === 0 ? rowOf(own, other) : rowOf(other, own)) ?? null),
         );
       },
     };
   };
 
-export const lookupJoin =
-  (kind: JoinKind, join: Combine): CreateOperator =>
+export const streamTableJoinOperator =
+  (kind: JoinKind, join: CombineValues): CreateOperator =>
   (context) => ({
     onEvent(event) {
       if (kind === 'join' && !context.hasKey(event)) return;
       const row = event.key === null ? undefined : context.lookUp(1, event.key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(withMappedValue(event, (value) => requireSynchronous(join(value, row))));
+        context.emit(eventWithMappedValue(event, (value) => requireSynchronous(join(value, row))));
     },
   });
 
-export const globalJoin =
-  (kind: JoinKind, table: string, keyOf: EventHandler, join: Combine): CreateOperator =>
+export const globalTableJoinOperator =
+  (kind: JoinKind, table: string, keyOf: EventHandler, join: CombineValues): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const key = keyText(requireNonThenable(keyOf(event.value, event)));
+      const key = recordKeyToText(requireNonThenable(keyOf(event.value, event)));
       const row = key === null ? undefined : context.task.globalRow(table, key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(withMappedValue(event, (value) => requireSynchronous(join(value, row))));
+        context.emit(eventWithMappedValue(event, (value) => requireSynchronous(join(value, row))));
     },
   });
 
@@ -122,7 +136,7 @@ function unlessFailed<First>(
   try {
     return rowOf(first, second);
   } catch (error) {
-    context.failedAgain(resultEvent(key, second, Math.max(0, context.watermarkMs)), error);
+    context.failedAgain(createResultEvent(key, second, Math.max(0, context.watermarkMs)), error);
     return undefined;
   }
 }

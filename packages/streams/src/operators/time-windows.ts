@@ -4,19 +4,19 @@
  */
 import type { Windowed } from '../api.ts';
 import { unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import { PreservedValue } from '../copy.ts';
-import { closedWindowKey, timerKey, timerName, timerTime } from '../state/timers.ts';
+import { closedWindowKey, timerKey, timerName, timeOfTimerKey } from '../state/timers.ts';
 import type { TimeWindows } from '../windows.ts';
 import { COUNT_AGGREGATION } from './aggregation.ts';
 import type { Aggregation } from './aggregation.ts';
-import { resultEvent, currentEventTime, withPreservedValue } from './operator.ts';
-import type { CreateOperator, WindowLayout } from './operator.ts';
+import { createResultEvent, currentEventTime, eventWithPreservedValue } from './operator.ts';
+import type { CreateOperator, WindowStoreLayout } from './operator.ts';
 
 /** A query for one key looks up each window in its time range. With more windows than this, it scans the store. */
 const LOOKUPS_MAX = 10_000;
 
-export const timeWindows =
+export const timeWindowOperator =
   (windows: TimeWindows, aggregation: Aggregation): CreateOperator =>
   (context) => {
     const { sizeMs, everyMs, graceMs, retentionMs, isFinal } = windows;
@@ -34,12 +34,12 @@ export const timeWindows =
         const kept = sharesValues ? new PreservedValue(event.value) : undefined;
         for (let end = firstEnd; end <= timestamp + sizeMs; end += everyMs) {
           const entry = timerKey(end, key);
-          const own = kept && end > firstEnd ? withPreservedValue(event, kept.get()) : event;
+          const own = kept && end > firstEnd ? eventWithPreservedValue(event, kept.get()) : event;
           const sum = aggregation.add(context.store.get(entry), own);
           context.timers.set(entry, sum);
           if (!isFinal)
             context.emit(
-              resultEvent(
+              createResultEvent(
                 key,
                 windowed(windows, key, end, unpackFromStore(codec, sum)),
                 timestamp,
@@ -52,13 +52,20 @@ export const timeWindows =
         if (retentionMs > 0) context.closedWindows.set(closedWindowKey(end, key), sum);
         if (isFinal)
           context.emit(
-            resultEvent(key, windowed(windows, key, end, unpackFromStore(codec, sum)), end - 1),
+            createResultEvent(
+              key,
+              windowed(windows, key, end, unpackFromStore(codec, sum)),
+              end - 1,
+            ),
           );
       },
     };
   };
 
-export const timeWindowsLayout = (windows: TimeWindows, codec: Codec): WindowLayout => ({
+export const timeWindowStoreLayout = (
+  windows: TimeWindows,
+  codec: StateStoreCodec,
+): WindowStoreLayout => ({
   kind: 'windows',
   codec,
   gapMs: 0,
@@ -79,7 +86,7 @@ export const timeWindowsLayout = (windows: TimeWindows, codec: Codec): WindowLay
       after: entryAt(fromMs, ''),
       before: entryAt(toMs + windows.sizeMs, ''),
     })),
-  windowsIn: (entry, sum) => [windowed(windows, timerName(entry), timerTime(entry), sum)],
+  windowsIn: (entry, sum) => [windowed(windows, timerName(entry), timeOfTimerKey(entry), sum)],
 });
 
 /** The end of the first window that ends after `timeMs`. No window starts before 1970. */

@@ -12,14 +12,14 @@
  */
 import { assert } from '@relevo/base/assert';
 import { packForStore, unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import { PreservedValue } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import type { JoinWindow } from '../windows.ts';
-import type { Combine } from './aggregation.ts';
-import { resultEvent, requireSynchronous, currentEventTime } from './operator.ts';
+import type { CombineValues } from './aggregation.ts';
+import { createResultEvent, requireSynchronous, currentEventTime } from './operator.ts';
 import type { Event, Operator, OperatorContext } from './operator.ts';
-import { keepsUnmatched } from './tables.ts';
+import { joinKeepsUnmatched } from './tables.ts';
 import type { JoinKind } from './tables.ts';
 
 /** A record in the join's store. `isUnmatched` marks one without a match so far, for the metric `recordsUnmatched`. */
@@ -40,16 +40,16 @@ export class WindowJoin implements Operator {
   readonly #context: OperatorContext;
   readonly #kind: JoinKind;
   readonly #window: JoinWindow;
-  readonly #join: Combine;
-  readonly #codecs: readonly Codec[];
+  readonly #join: CombineValues;
+  readonly #codecs: readonly StateStoreCodec[];
   readonly #bucketMs: number;
 
   constructor(
     context: OperatorContext,
     kind: JoinKind,
     window: JoinWindow,
-    join: Combine,
-    codecs: readonly Codec[],
+    join: CombineValues,
+    codecs: readonly StateStoreCodec[],
   ) {
     this.graceMs = window.graceMs;
     this.#context = context;
@@ -63,7 +63,7 @@ export class WindowJoin implements Operator {
   onEvent(event: Event, side: number): void {
     const context = this.#context;
     const { timestamp, value } = event;
-    const isKept = keepsUnmatched(this.#kind, side);
+    const isKept = joinKeepsUnmatched(this.#kind, side);
     if (isKept && event.key === null) return this.#emitUnmatched(event, side);
     if (!context.hasKey(event)) return;
     const { key } = event;
@@ -86,11 +86,11 @@ export class WindowJoin implements Operator {
         context.store.set(entry, [itsTimestamp, itsTimeMs, itsValue]);
       }
       isMatched ||= this.#isOpen(side, timestamp, itsTimeMs);
-      if (keepsUnmatched(this.#kind, other) && this.#isOpen(other, itsTimestamp, timeMs)) {
+      if (joinKeepsUnmatched(this.#kind, other) && this.#isOpen(other, itsTimestamp, timeMs)) {
         context.store.set(this.#unmatchedKey(other, at, key, itsTimestamp), undefined);
       }
       this.#emit(
-        resultEvent(key, kept ? kept.get() : value, Math.max(timestamp, itsTimestamp)),
+        createResultEvent(key, kept ? kept.get() : value, Math.max(timestamp, itsTimestamp)),
         side,
         unpackFromStore(this.#codecs[other], itsValue),
       );
@@ -107,7 +107,7 @@ export class WindowJoin implements Operator {
     const timestamp = timeMs - this.#matchWindowMs(side) - 1;
     const [, , own] = this.#read(side, Number(value), this.#bucketOf(timestamp), key);
     this.#emitUnmatched(
-      resultEvent(key, unpackFromStore(this.#codecs[side], own), timestamp),
+      createResultEvent(key, unpackFromStore(this.#codecs[side], own), timestamp),
       side,
     );
   }
@@ -167,9 +167,11 @@ export class WindowJoin implements Operator {
   #emit({ key, value, timestamp }: Event, side: number, partner: unknown): void {
     const pair = side === 0 ? ([value, partner] as const) : ([partner, value] as const);
     try {
-      this.#context.emit(resultEvent(key, requireSynchronous(this.#join(...pair)), timestamp));
+      this.#context.emit(
+        createResultEvent(key, requireSynchronous(this.#join(...pair)), timestamp),
+      );
     } catch (error) {
-      this.#context.failed(resultEvent(key, pair, timestamp), error);
+      this.#context.failed(createResultEvent(key, pair, timestamp), error);
     }
   }
 

@@ -13,9 +13,15 @@ import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { ClassicLevel } from 'classic-level';
-import { findCorruptFile } from './leveldb-check.ts';
+import { findCorruptLevelDbFile } from './leveldb-check.ts';
 import type { LevelDbCheckDeps } from './leveldb-check.ts';
-import type { Change, ChangelogPosition, KeyRange, LocalStore, Storage } from './local-store.ts';
+import type {
+  StateStoreWrite,
+  ChangelogPosition,
+  KeyRange,
+  LocalStateStore,
+  StateStoreBackend,
+} from './local-store.ts';
 
 const INSTANCES_MAX = 1_000;
 const KEYS_IN_MEMORY_MAX = 20_000;
@@ -32,11 +38,11 @@ export function loadLevelDb(): typeof ClassicLevel {
 }
 
 /** Opens the LevelDB. Deletes the stores that are not in `changelogIds`, and all stores if a file is damaged. */
-export async function openDiskStorage(
+export async function openLevelDbStateStorage(
   directory: string,
   changelogIds: readonly string[],
   deps: DiskDeps,
-): Promise<Storage> {
+): Promise<StateStoreBackend> {
   const db = await openFirstFree(directory, deps);
   try {
     const id = db.getSync('!id') ?? randomUUID().slice(0, 8);
@@ -63,7 +69,7 @@ async function openFirstFree(directory: string, deps: DiskDeps): Promise<Classic
   for (let folder = 0; ; folder++) {
     const location = resolve(directory, String(folder));
     try {
-      const why = await findCorruptFile(location, deps);
+      const why = await findCorruptLevelDbFile(location, deps);
       if (why !== undefined) {
         // A database that another instance is writing can look damaged. This call is still safe,
         // because `destroy` fails while that instance holds LevelDB's lock.
@@ -91,7 +97,7 @@ const storageError = ({ location }: Pick<ClassicLevel, 'location'>, cause: unkno
     { cause },
   );
 
-class DiskStore implements LocalStore {
+class DiskStore implements LocalStateStore {
   readonly keysInMemoryMax = KEYS_IN_MEMORY_MAX;
   readonly #db: ClassicLevel;
   readonly #positionKey: string;
@@ -124,7 +130,7 @@ class DiskStore implements LocalStore {
     return keys.map((key) => unescaped(key.slice(this.#prefix.length)));
   }
 
-  async write(changes: readonly Change[], position: ChangelogPosition): Promise<void> {
+  async write(changes: readonly StateStoreWrite[], position: ChangelogPosition): Promise<void> {
     const batch = this.#db.batch();
     for (const { key, value } of changes) {
       if (value === null) batch.del(this.#stored(key));

@@ -5,30 +5,30 @@ import type { Topic } from '@relevo/client';
 import { isSchemaPending } from '@relevo/client/internal';
 import type { SchemaRegistryClient } from '@relevo/client/internal';
 import type { GlobalTableOptions, RecordInfo } from '../api.ts';
-import { CodecError, packForStore, unpackFromStore } from '../codec.ts';
-import type { Codec } from '../codec.ts';
+import { StateStoreCodecError, packForStore, unpackFromStore } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import { deserialize } from '../deserialization.ts';
 import type { RecordBytes } from '../deserialization.ts';
 import { RecordFailure } from '../error-policy.ts';
-import { checkKeyOrder } from '../key-orders.ts';
-import type { Counters } from '../metrics.ts';
-import type { Settings } from '../options.ts';
-import { decodeFields } from '../typed-topics.ts';
+import { checkJsonKeyFieldOrder } from '../key-orders.ts';
+import type { StreamsWorkCounters } from '../metrics.ts';
+import type { ResolvedStreamsSettings } from '../options.ts';
+import { decodeRecordKeyAndValue } from '../typed-topics.ts';
 import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 import type { KeyRange, ReadableStore } from './local-store.ts';
 import { keysInRange } from './memory-storage.ts';
 
-export interface GlobalSource {
+export interface GlobalTableSource {
   readonly name: string;
   readonly topic: string;
   readonly options: GlobalTableOptions<unknown>;
-  readonly codec: Codec;
+  readonly codec: StateStoreCodec;
   readonly definition?: Topic;
 }
 
 export interface GlobalStoreDeps {
-  readonly settings: Settings;
-  readonly counters: Counters;
+  readonly settings: ResolvedStreamsSettings;
+  readonly counters: StreamsWorkCounters;
   readonly registry?: SchemaRegistryClient;
   readonly signal?: AbortSignal;
   warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
@@ -46,22 +46,22 @@ interface Row {
   readonly timestamp: number;
 }
 
-export class GlobalStore implements ReadableStore {
+export class GlobalTableStore implements ReadableStore {
   readonly keysInMemoryMax: number = Infinity;
-  readonly source: GlobalSource;
+  readonly source: GlobalTableSource;
   /** Whether the store has all records that were in its topic when the instance started. */
   isLoaded = false;
   readonly #deps: GlobalStoreDeps;
   readonly #rows = new Map<string, Row>();
 
-  constructor(source: GlobalSource, deps: GlobalStoreDeps) {
+  constructor(source: GlobalTableSource, deps: GlobalStoreDeps) {
     this.source = source;
     this.#deps = deps;
   }
 
   lookUp(key: string): unknown {
     const text = this.get(key);
-    if (text === undefined) checkKeyOrder(this.#deps.settings, key);
+    if (text === undefined) checkJsonKeyFieldOrder(this.#deps.settings, key);
     return text === undefined
       ? undefined
       : unpackFromStore(this.source.codec, decodeStoredValue(text));
@@ -81,7 +81,7 @@ export class GlobalStore implements ReadableStore {
     for (let at = 0, record = records[0]; record !== undefined; record = records[++at]) {
       try {
         const fields = definition
-          ? decodeFields(definition, record, this.#deps.registry)
+          ? decodeRecordKeyAndValue(definition, record, this.#deps.registry)
           : deserialize(record, this.source.options, (event) =>
               this.#deps.warn(event, { step: this.source.name }),
             );
@@ -100,7 +100,7 @@ export class GlobalStore implements ReadableStore {
 
   #set(key: string, value: unknown, { partition, timestamp }: RowRecord): void {
     const old = this.#rows.get(key);
-    if (old === undefined) checkKeyOrder(this.#deps.settings, key);
+    if (old === undefined) checkJsonKeyFieldOrder(this.#deps.settings, key);
     // After partitions were added, a key can have records in two of them. The higher timestamp
     // wins, so that all instances get the same row, whichever partition they read first.
     const isOutdated =
@@ -124,7 +124,7 @@ export class GlobalStore implements ReadableStore {
    * at every start, and would write a duplicate.
    */
   #failed({ partition, offset, timestamp, headers, key, value }: RowRecord, cause: unknown): void {
-    if (cause instanceof CodecError) throw cause;
+    if (cause instanceof StateStoreCodecError) throw cause;
     const { name: step, topic } = this.source;
     const failure = new RecordFailure(
       { step, topic, partition, offset, timestamp, headers, key: key && String(key), value },

@@ -30,7 +30,7 @@ const CRC_MASK = 0xa282ead8;
 const INDEX_BYTES_MAX = 256 * 1024 * 1024;
 
 /** Names the first file that is damaged or missing, and the reason. A folder without a database has no damage. */
-export async function findCorruptFile(
+export async function findCorruptLevelDbFile(
   folder: string,
   deps: LevelDbCheckDeps,
 ): Promise<string | undefined> {

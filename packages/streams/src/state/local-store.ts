@@ -1,7 +1,7 @@
 /** An instance's local copy of one changelog partition. It holds only committed data, so it is valid after a crash. */
 
 /** A write to a store. A null value deletes the key. */
-export interface Change {
+export interface StateStoreWrite {
   readonly key: string;
   readonly value: string | null;
 }
@@ -19,7 +19,7 @@ export interface KeyRange {
   readonly before?: string;
 }
 
-export interface LocalStore {
+export interface LocalStateStore {
   /** The page size for scans: the most keys that a caller should fetch from this store at once. */
   readonly keysInMemoryMax: number;
   /** The store's position in its changelog, or undefined if nothing was written or `clear` has begun. */
@@ -27,17 +27,17 @@ export interface LocalStore {
   get(key: string): string | undefined;
   keys(range: KeyRange, countMax: number): Promise<readonly string[]>;
   /** Writes the changes together with the position, atomically and durably. */
-  write(changes: readonly Change[], position: ChangelogPosition): Promise<void>;
+  write(changes: readonly StateStoreWrite[], position: ChangelogPosition): Promise<void>;
   clear(): Promise<void>;
 }
 
-export type ReadableStore = Pick<LocalStore, 'get' | 'keys' | 'keysInMemoryMax'>;
+export type ReadableStore = Pick<LocalStateStore, 'get' | 'keys' | 'keysInMemoryMax'>;
 
-export interface Storage {
+export interface StateStoreBackend {
   /** Identifies this storage for as long as its stores exist. */
   readonly id: string;
   /** Opens the store of a changelog partition. `changelogId` changes if the topic is failed over or restored. */
-  open(changelogId: string, partition: number): LocalStore;
+  open(changelogId: string, partition: number): LocalStateStore;
   /** Tells the storage that the partition has moved to another instance. */
   release(changelogId: string, partition: number): void;
   close(): Promise<void>;

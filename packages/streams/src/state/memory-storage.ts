@@ -1,7 +1,13 @@
 import { randomUUID } from 'node:crypto';
-import type { Change, ChangelogPosition, KeyRange, LocalStore, Storage } from './local-store.ts';
+import type {
+  StateStoreWrite,
+  ChangelogPosition,
+  KeyRange,
+  LocalStateStore,
+  StateStoreBackend,
+} from './local-store.ts';
 
-export class MemoryStorage implements Storage {
+export class MemoryStorage implements StateStoreBackend {
   readonly id: string = randomUUID().slice(0, 8);
   readonly #stores = new Map<string, MemoryStore>();
   readonly #keysInMemoryMax: number;
@@ -10,7 +16,7 @@ export class MemoryStorage implements Storage {
     this.#keysInMemoryMax = keysInMemoryMax;
   }
 
-  open(changelogId: string, partition: number): LocalStore {
+  open(changelogId: string, partition: number): LocalStateStore {
     const name = `${changelogId}/${partition}`;
     const store = this.#stores.get(name) ?? new MemoryStore(this.#keysInMemoryMax);
     this.#stores.set(name, store);
@@ -36,7 +42,7 @@ export function keysInRange(
   return [...keys].filter(isInRange).sort().slice(0, countMax);
 }
 
-class MemoryStore implements LocalStore {
+class MemoryStore implements LocalStateStore {
   readonly keysInMemoryMax: number;
   readonly #entries = new Map<string, string>();
   #position: ChangelogPosition | undefined;
@@ -57,7 +63,7 @@ class MemoryStore implements LocalStore {
     return keysInRange(this.#entries.keys(), range, countMax);
   }
 
-  async write(changes: readonly Change[], position: ChangelogPosition): Promise<void> {
+  async write(changes: readonly StateStoreWrite[], position: ChangelogPosition): Promise<void> {
     for (const { key, value } of changes) {
       if (value === null) this.#entries.delete(key);
       else this.#entries.set(key, value);

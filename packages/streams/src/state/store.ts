@@ -7,7 +7,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { decodeStoredValue, encodeStoredValue } from '../values.ts';
-import type { Change, LocalStore } from './local-store.ts';
+import type { StateStoreWrite, LocalStateStore } from './local-store.ts';
 import { ValueSnapshot } from './snapshot.ts';
 
 /** A value in the store's cache: encoded text, a plain number, a deep copy, or undefined for a missing key. */
@@ -19,7 +19,7 @@ interface Cell {
   current: Encoded;
 }
 
-export interface StoreOwner {
+export interface StateStoreOwner {
   /** Reports that about `bytes` more memory is held until the next checkpoint. */
   grow(bytes: number): void;
   /** Stops the task with this error, regardless of `onError`. */
@@ -28,9 +28,9 @@ export interface StoreOwner {
 
 const CELL_BYTES = 120;
 
-export class Store {
-  readonly local: LocalStore;
-  readonly #owner: StoreOwner;
+export class TaskStateStore {
+  readonly local: LocalStateStore;
+  readonly #owner: StateStoreOwner;
   #cells = new Map<string, Cell>();
   /** The entries used before the last checkpoint, kept as a cache because they are likely to be used again. */
   #previousCells: ReadonlyMap<string, Cell> | undefined;
@@ -38,7 +38,7 @@ export class Store {
   /** The cell that was used last, cached because most writes follow a read of the same key. */
   #lastCell: Cell | undefined;
 
-  constructor(local: LocalStore, owner: StoreOwner) {
+  constructor(local: LocalStateStore, owner: StateStoreOwner) {
     this.local = local;
     this.#owner = owner;
   }
@@ -73,9 +73,9 @@ export class Store {
   }
 
   /** Returns the writes since the last call, for a commit. Call `applied` once the local store has them too. */
-  seal(): Change[] {
+  seal(): StateStoreWrite[] {
     assert(this.#isApplied, 'a task has one checkpoint at a time');
-    const changes: Change[] = [];
+    const changes: StateStoreWrite[] = [];
     for (const { key, before, current } of this.#cells.values()) {
       if (current === before) continue;
       const value = textOf(current);

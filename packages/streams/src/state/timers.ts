@@ -7,9 +7,9 @@
  * may hold duplicates and deleted timers, so each key is checked against the store before it fires.
  */
 import { MinHeap } from './min-heap.ts';
-import type { Store } from './store.ts';
+import type { TaskStateStore } from './store.ts';
 
-export const TIMER_PREFIX = '@';
+export const TIMER_KEY_PREFIX = '@';
 export const CLOSED_WINDOW_PREFIX = '#';
 const NAME_AT = 12;
 const RECENT_PREFIXES_MAX = 1024;
@@ -21,7 +21,7 @@ export function timerKey(timeMs: number, name: string): string {
   let prefix = recentPrefixes.get(timeMs);
   if (prefix === undefined) {
     if (recentPrefixes.size === RECENT_PREFIXES_MAX) recentPrefixes.clear();
-    prefix = TIMER_PREFIX + timeMs.toString(36).padStart(NAME_AT - 1, '0');
+    prefix = TIMER_KEY_PREFIX + timeMs.toString(36).padStart(NAME_AT - 1, '0');
     recentPrefixes.set(timeMs, prefix);
   }
   return prefix + name;
@@ -30,11 +30,11 @@ export function timerKey(timeMs: number, name: string): string {
 export const closedWindowKey = (timeMs: number, name: string): string =>
   CLOSED_WINDOW_PREFIX + timerKey(timeMs, name).slice(1);
 
-export const timerTime = (key: string): number => parseInt(key.slice(1, NAME_AT), 36);
+export const timeOfTimerKey = (key: string): number => parseInt(key.slice(1, NAME_AT), 36);
 export const timerName = (key: string): string => key.slice(NAME_AT);
 
-export class Timers {
-  readonly #store: Store;
+export class StateStoreTimers {
+  readonly #store: TaskStateStore;
   readonly #heap = new MinHeap();
   readonly #prefix: string;
   readonly #end: string;
@@ -43,7 +43,7 @@ export class Timers {
   /** Caches the earliest timer's key and parsed time, which are needed after each record. */
   #first = { key: '', timeMs: 0 };
 
-  constructor(store: Store, prefix: string = TIMER_PREFIX) {
+  constructor(store: TaskStateStore, prefix: string = TIMER_KEY_PREFIX) {
     this.#prefix = this.#horizon = prefix;
     this.#end = String.fromCharCode(prefix.charCodeAt(0) + 1);
     this.#store = store;
@@ -67,7 +67,7 @@ export class Timers {
   next(timeMs: number): string | undefined {
     if (this.#isLoading) return undefined;
     for (let key = this.#heap.peek(); key !== undefined; key = this.#heap.peek()) {
-      if (key !== this.#first.key) this.#first = { key, timeMs: timerTime(key) };
+      if (key !== this.#first.key) this.#first = { key, timeMs: timeOfTimerKey(key) };
       if (this.#first.timeMs > timeMs) return undefined;
       if (this.#store.has(key)) return key;
       this.#heap.pop();

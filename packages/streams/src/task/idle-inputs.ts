@@ -1,18 +1,18 @@
 /** Helpers with which instances and the test driver advance the event time of idle partitions. */
 import type { TopologyPlan } from '../topology/plan.ts';
-import { PartitionClock } from './partition-clock.ts';
-import type { Task } from './task.ts';
+import { PartitionEventTimeClock } from './partition-clock.ts';
+import type { StreamTask } from './task.ts';
 import { TopicInput } from './topic-input.ts';
 
-export interface CommittedMetadata {
+export interface CommittedOffsetMetadata {
   readonly topic: string;
   readonly metadata?: string | undefined;
 }
 
 /** Returns the input partitions that feed a window or timer, and have had no record since `sinceMs`. */
-export const idleInputs = (
+export const idleInputPartitions = (
   plan: TopologyPlan,
-  tasks: readonly Task[],
+  tasks: readonly StreamTask[],
   sinceMs: number,
 ): TopicInput[] =>
   tasks
@@ -24,14 +24,14 @@ export const idleInputs = (
  * Among the partitions that feed the same windows or timers as `topic`, finds the one whose event
  * time is closest to the wall clock. Returns how many ms it is behind.
  */
-export const peersDelayMs = (
+export const peerPartitionDelayMs = (
   plan: TopologyPlan,
   topic: string,
-  committed: readonly CommittedMetadata[],
+  committed: readonly CommittedOffsetMetadata[],
 ): number =>
   committed
     .filter((each) => plan.timePeers.get(topic)?.has(each.topic))
     .reduce(
-      (least, { metadata }) => Math.min(least, new PartitionClock(metadata, 0).delayMs),
+      (least, { metadata }) => Math.min(least, new PartitionEventTimeClock(metadata, 0).delayMs),
       Infinity,
     );

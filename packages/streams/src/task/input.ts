@@ -6,7 +6,7 @@ export type RecordSource = Omit<OwnedPartition, 'progress' | 'isOpen'>;
 export type RawRecord = NonNullable<ReturnType<RecordSource['peek']>>;
 
 /** The longest time for which a record is held back in case related records, such as older ones, still arrive. */
-export const HOLD_BACK_MAX_MS = 500;
+export const RECORD_HOLD_BACK_MAX_MS = 500;
 
 export interface TaskInput {
   readonly source: RecordSource;

@@ -9,9 +9,9 @@
 import { NO_TIME } from '../operators/operator.ts';
 
 /** The most consecutive records with wrongly high timestamps that can still be recognized as outliers. */
-export const OUTLIER_RUN_MAX = 16;
-/** How many records to read ahead: enough for normal timestamps to outnumber `OUTLIER_RUN_MAX` wrongly high ones. */
-export const LOOK_AHEAD_RECORDS: number = 2 * OUTLIER_RUN_MAX + 1;
+export const TIMESTAMP_OUTLIER_RUN_MAX = 16;
+/** How many records to read ahead: enough for normal timestamps to outnumber `TIMESTAMP_OUTLIER_RUN_MAX` wrongly high ones. */
+export const LOOK_AHEAD_RECORDS: number = 2 * TIMESTAMP_OUTLIER_RUN_MAX + 1;
 /** A timestamp must be at least this far ahead of the following records to count as an extreme outlier. */
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
@@ -60,7 +60,7 @@ export class LookAheadQueue<Entry extends { readonly timeMs: number }> {
     for (const { timeMs } of this.#entries) {
       if (timeMs < floorMs) continue;
       leastMs = Math.min(leastMs, timeMs);
-      if (++counted > OUTLIER_RUN_MAX) break;
+      if (++counted > TIMESTAMP_OUTLIER_RUN_MAX) break;
     }
     return leastMs;
   }

@@ -8,8 +8,8 @@
  * is a day old, it stays a day behind too.
  */
 import { NO_TIME } from '../operators/operator.ts';
-import type { Settings } from '../options.ts';
-import { OUTLIER_RUN_MAX } from './look-ahead.ts';
+import type { ResolvedStreamsSettings } from '../options.ts';
+import { TIMESTAMP_OUTLIER_RUN_MAX } from './look-ahead.ts';
 
 /** The clock's state, which is committed as the metadata of the partition's offset. */
 interface Stored {
@@ -31,7 +31,7 @@ export function parseOffsetMetadata(metadata: string | undefined): object {
   }
 }
 
-export class PartitionClock {
+export class PartitionEventTimeClock {
   timeMs: number;
   delayMs: number;
   /** The wall-clock time at which the last record was read. Records dated far in the future do not count. */
@@ -47,7 +47,11 @@ export class PartitionClock {
   readonly #jumpMaxMs: number;
   readonly #isPlain: boolean;
 
-  constructor(metadata: string | undefined, jumpMaxMs: number, lateness?: Settings['lateness']) {
+  constructor(
+    metadata: string | undefined,
+    jumpMaxMs: number,
+    lateness?: ResolvedStreamsSettings['lateness'],
+  ) {
     const {
       time = NO_TIME,
       last = NO_TIME,
@@ -87,7 +91,7 @@ export class PartitionClock {
     if (timestamp > wallMs + this.#jumpMaxMs) return;
     if (this.#isPlain) return this.advanceTo(timestamp);
     const lowerMs = Math.min(timestamp, this.#lastMs);
-    if (lowerMs > wallMs && this.#futureRecordsInARow < OUTLIER_RUN_MAX) return;
+    if (lowerMs > wallMs && this.#futureRecordsInARow < TIMESTAMP_OUTLIER_RUN_MAX) return;
     const agreedMs = Math.max(this.timeMs, Math.min(lowerMs, wallMs));
     const higherMs = this.#futureRecordsInARow > 0 ? timestamp : Math.max(timestamp, this.#lastMs);
     this.timeMs =

@@ -13,7 +13,7 @@ import { NO_TIME } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 
-export interface EventMessage extends Pick<Event, 'timestamp' | 'partitionTimeMs'> {
+export interface RepartitionEventMessage extends Pick<Event, 'timestamp' | 'partitionTimeMs'> {
   readonly kind: 'event';
   readonly writer: number;
   readonly watermarkMs: number;
@@ -33,7 +33,7 @@ export interface WatermarkAnnouncement {
 const WRITERS_MAX = 100_000;
 const [COMMA, MINUS, ZERO] = [0x2c, 0x2d, 0x30];
 
-export const encodeEvent = (
+export const encodeRepartitionEvent = (
   writer: number,
   watermarkMs: number,
   event: Event,
@@ -41,7 +41,7 @@ export const encodeEvent = (
 ): string =>
   `${isAhead ? '0' : ''}${writer},${watermarkMs},${event.timestamp - watermarkMs},${Math.max(0, event.partitionTimeMs - watermarkMs)},=${encodeStoredValue(event.value)}`;
 
-export const encodeAnnouncement = (
+export const encodeWatermarkAnnouncement = (
   writer: number,
   watermarkMs: number,
   reachedMs: number,
@@ -51,7 +51,7 @@ export const encodeAnnouncement = (
 /** Parses a value of a repartition topic. Returns undefined if it is neither an event nor an announcement. */
 export function decodeRepartitionMessage(
   text: string,
-): EventMessage | WatermarkAnnouncement | undefined {
+): RepartitionEventMessage | WatermarkAnnouncement | undefined {
   const cursor = { text, at: 0 };
   const hasFlag = text.charCodeAt(0) === ZERO && text.charCodeAt(1) !== COMMA;
   const writer = nextInteger(cursor);
@@ -75,10 +75,12 @@ export function decodeRepartitionMessage(
   };
 }
 
-export const decodeValue = (text: string, { valueAt }: EventMessage): unknown =>
-  decodeStoredValue(text.slice(valueAt));
+export const decodeRepartitionValue = (
+  text: string,
+  { valueAt }: RepartitionEventMessage,
+): unknown => decodeStoredValue(text.slice(valueAt));
 
-export const foreignRecordError = (): TypeError =>
+export const foreignRepartitionRecordError = (): TypeError =>
   new TypeError(
     'the application has not written this record; only it may write to its repartition topics',
   );

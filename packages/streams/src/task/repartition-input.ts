@@ -6,19 +6,19 @@
  * either passed that time, or reported that it has no more input. That report expires unless it is
  * repeated, because a task that has crashed cannot tell us about new input.
  */
-import { NO_TIME, resultEvent } from '../operators/operator.ts';
+import { NO_TIME, createResultEvent } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { watermarkResendIntervalMs } from './watermark-announcer.ts';
 import type { TaskInput, RecordSource } from './input.ts';
-import { decodeValue, foreignRecordError } from './repartition-format.ts';
+import { decodeRepartitionValue, foreignRepartitionRecordError } from './repartition-format.ts';
 import {
   MERGED_UPSTREAM_TASKS_MAX,
   decodeUpstreamProgress,
   encodeUpstreamProgress,
 } from './repartition-metadata.ts';
-import type { StepNode } from './step-node.ts';
+import type { TopologyStepNode } from './step-node.ts';
 import { UpstreamQueues } from './upstream-queues.ts';
 import type { QueuedEvent, UpstreamTask } from './upstream-queues.ts';
 
@@ -34,7 +34,7 @@ export class RepartitionInput implements TaskInput {
   orderMs: number = NO_TIME;
   isAhead = false;
   hasTaken = false;
-  readonly #node: StepNode;
+  readonly #node: TopologyStepNode;
   readonly #queues: UpstreamQueues;
   readonly #planned: ReadonlySet<UpstreamTask>;
   readonly #startedMs: number;
@@ -42,7 +42,12 @@ export class RepartitionInput implements TaskInput {
   #timeMs: number;
   #next: { readonly writer: UpstreamTask; readonly event: Event } | undefined;
 
-  constructor(source: RecordSource, node: StepNode, topic: RepartitionTopic, plan: TopologyPlan) {
+  constructor(
+    source: RecordSource,
+    node: TopologyStepNode,
+    topic: RepartitionTopic,
+    plan: TopologyPlan,
+  ) {
     const { task, step } = node;
     const stage = plan.subTopologyOf(step);
     const count = plan.subTopologyOf(topic.writer).partitions;
@@ -183,9 +188,9 @@ export class RepartitionInput implements TaskInput {
     { key, headers, text, message, orderMs }: QueuedEvent,
   ): Event | 'skipped' {
     try {
-      if (message === undefined) throw foreignRecordError();
+      if (message === undefined) throw foreignRepartitionRecordError();
       const { timestamp, partitionTimeMs } = message;
-      const value = decodeValue(text, message);
+      const value = decodeRepartitionValue(text, message);
       const event = { key, value, timestamp, headers, partitionTimeMs, origin: undefined };
       this.orderMs = orderMs;
       this.isAhead = message.isAhead;
@@ -193,7 +198,7 @@ export class RepartitionInput implements TaskInput {
       return event;
     } catch (error) {
       this.#queues.shift(writer);
-      this.#node.failed(resultEvent(key, text, 0), error);
+      this.#node.failed(createResultEvent(key, text, 0), error);
       return 'skipped';
     }
   }

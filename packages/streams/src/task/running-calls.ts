@@ -8,7 +8,7 @@ import {
 import type { Activity } from '@relevo/client/internal';
 import type { HealthProblem, TopicPartition } from '@relevo/client';
 
-export interface RunningCall {
+export interface RunningUserCallback {
   readonly call: 'mapAsync' | 'serialize' | 'deserialize';
   /** The input record, if the call is for one. */
   readonly origin: (TopicPartition & { readonly offset: number }) | undefined;
@@ -23,9 +23,9 @@ export interface RunningCall {
 }
 
 /** Adds the calls to `activity`. A call without an input record, as after a repartition, is located at `place`. */
-export function withRunningCalls(
+export function withRunningUserCallbacks(
   activity: Activity,
-  calls: ReadonlySet<RunningCall>,
+  calls: ReadonlySet<RunningUserCallback>,
   place: Partial<TopicPartition>,
   nowMs: number,
 ): Activity {

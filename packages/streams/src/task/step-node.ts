@@ -6,25 +6,34 @@
  */
 import { Buffer } from 'node:buffer';
 import { AssertionError, assert } from '@relevo/base/assert';
-import { untransformedJson } from '../codec.ts';
+import { jsonBeforeSchemaTransform } from '../codec.ts';
 import { PreservedValue } from '../copy.ts';
-import { checkKeyOrder } from '../key-orders.ts';
-import { NO_TIME, withPreservedValue } from '../operators/operator.ts';
+import { checkJsonKeyFieldOrder } from '../key-orders.ts';
+import { NO_TIME, eventWithPreservedValue } from '../operators/operator.ts';
 import type { Event, Operator, OperatorContext } from '../operators/operator.ts';
 import { serializeOutput } from '../output-format.ts';
-import type { Store } from '../state/store.ts';
-import { CLOSED_WINDOW_PREFIX, Timers, timerName, timerTime } from '../state/timers.ts';
-import type { Step } from '../topology/graph.ts';
-import type { TaskState } from './task-state.ts';
+import type { TaskStateStore } from '../state/store.ts';
+import {
+  CLOSED_WINDOW_PREFIX,
+  StateStoreTimers,
+  timerName,
+  timeOfTimerKey,
+} from '../state/timers.ts';
+import type { TopologyStep } from '../topology/graph.ts';
+import type { StreamTaskState } from './task-state.ts';
 
-export class StepNode implements OperatorContext {
-  readonly step: Step;
-  readonly task: TaskState;
+export class TopologyStepNode implements OperatorContext {
+  readonly step: TopologyStep;
+  readonly task: StreamTaskState;
   readonly isInterleaved: boolean;
   watermarkMs: number = NO_TIME;
   isLoading = false;
   readonly #state:
-    | { readonly store: Store; readonly timers: Timers; readonly closedWindows: Timers }
+    | {
+        readonly store: TaskStateStore;
+        readonly timers: StateStoreTimers;
+        readonly closedWindows: StateStoreTimers;
+      }
     | undefined;
   readonly #operator: Operator;
   /** A copy of `step.hasTimers`, for speed: `step` objects have many shapes, so V8 reads their fields slowly. */
@@ -32,20 +41,25 @@ export class StepNode implements OperatorContext {
   readonly #hooks: {
     [Name in 'onEvent' | 'onWatermark' | 'graceMs' | 'retentionMs']: Operator[Name];
   };
-  readonly #parents: readonly StepNode[];
-  readonly #inputs: readonly StepNode[];
-  readonly #children: { readonly node: StepNode; readonly side: number }[] = [];
+  readonly #parents: readonly TopologyStepNode[];
+  readonly #inputs: readonly TopologyStepNode[];
+  readonly #children: { readonly node: TopologyStepNode; readonly side: number }[] = [];
   #emittedMs = NO_TIME;
   #isBehind = false;
   #hasSampledKey = false;
 
-  constructor(step: Step, task: TaskState, parents: readonly StepNode[], store: Store | undefined) {
+  constructor(
+    step: TopologyStep,
+    task: StreamTaskState,
+    parents: readonly TopologyStepNode[],
+    store: TaskStateStore | undefined,
+  ) {
     this.step = step;
     this.task = task;
     this.#state = store && {
       store,
-      timers: new Timers(store),
-      closedWindows: new Timers(store, CLOSED_WINDOW_PREFIX),
+      timers: new StateStoreTimers(store),
+      closedWindows: new StateStoreTimers(store, CLOSED_WINDOW_PREFIX),
     };
     this.#parents = parents;
     this.#inputs = parents.slice(0, step.inputs.length);
@@ -65,17 +79,17 @@ export class StepNode implements OperatorContext {
     };
   }
 
-  get store(): Store {
+  get store(): TaskStateStore {
     assert(this.#state !== undefined, 'a step with state has a name');
     return this.#state.store;
   }
 
-  get timers(): Timers {
+  get timers(): StateStoreTimers {
     assert(this.#state !== undefined, 'a step with timers has a name');
     return this.#state.timers;
   }
 
-  get closedWindows(): Timers {
+  get closedWindows(): StateStoreTimers {
     assert(this.#state !== undefined, 'a step with windows has a name');
     return this.#state.closedWindows;
   }
@@ -129,12 +143,12 @@ export class StepNode implements OperatorContext {
   /** Warns if JSON record keys, new or stored, list the same properties in different orders, and so never match. */
   #checkKey(key: string): void {
     const { settings } = this.task;
-    checkKeyOrder(settings, key);
+    checkJsonKeyFieldOrder(settings, key);
     if (key[0] !== '{' || this.#hasSampledKey || this.step.layout?.kind !== 'rows') return;
     this.#hasSampledKey = true;
     const { prefix } = this.step.layout;
     this.store.local.keys({ after: `${prefix}{`, before: `${prefix}|` }, 1).then(
-      ([stored = '']) => checkKeyOrder(settings, stored.slice(prefix.length)),
+      ([stored = '']) => checkJsonKeyFieldOrder(settings, stored.slice(prefix.length)),
       (error: unknown) => this.task.stop(error),
     );
   }
@@ -151,7 +165,7 @@ export class StepNode implements OperatorContext {
     );
     if (writes === undefined) return;
     // Write the late record with the current time: with its old one, retention might delete it.
-    this.task.write(writes, event.key, serializeOutput(untransformedJson(event)), {
+    this.task.write(writes, event.key, serializeOutput(jsonBeforeSchemaTransform(event)), {
       timestamp: this.task.wallMs,
       headers: [...event.headers, ['late.timestamp', Buffer.from(String(event.timestamp))]],
     });
@@ -204,7 +218,7 @@ export class StepNode implements OperatorContext {
     for (const [index, { node, side }] of this.#children.entries()) {
       const isInUse = this.task.eventsInFlight > eventsInFlight;
       const value = index === 0 ? event.value : isInUse ? kept.copy() : kept.get();
-      node.#receive(withPreservedValue(event, value), side);
+      node.#receive(eventWithPreservedValue(event, value), side);
     }
   }
 
@@ -219,7 +233,7 @@ export class StepNode implements OperatorContext {
   }
 
   /** Fires the timers up to `dueMs`. Returns false if it had to stop while more may be due. */
-  #fireTimers(timers: Timers, dueMs: number): boolean {
+  #fireTimers(timers: StateStoreTimers, dueMs: number): boolean {
     const { store, task } = this;
     try {
       for (let key = timers.next(dueMs); key !== undefined; key = timers.next(dueMs)) {
@@ -227,8 +241,8 @@ export class StepNode implements OperatorContext {
         const value = store.get(key);
         store.set(key, undefined);
         if (timers === this.closedWindows)
-          this.#operator.onExpired?.(timerTime(key), timerName(key));
-        else this.#operator.onTimer?.(timerTime(key), timerName(key), value);
+          this.#operator.onExpired?.(timeOfTimerKey(key), timerName(key));
+        else this.#operator.onTimer?.(timeOfTimerKey(key), timerName(key), value);
       }
     } catch (error) {
       task.stop(error);
@@ -238,7 +252,7 @@ export class StepNode implements OperatorContext {
     return false;
   }
 
-  async #load(timers: Timers): Promise<void> {
+  async #load(timers: StateStoreTimers): Promise<void> {
     this.isLoading = true;
     await timers.load().catch((error: unknown) => this.task.stop(error));
     this.isLoading = false;

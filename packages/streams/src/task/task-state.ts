@@ -6,21 +6,21 @@ import { RelevoError } from '@relevo/client';
 import { toRelevoError, deadLetterHeaders } from '@relevo/client/internal';
 import type { PreparedRecord, SchemaRegistryClient, Tracing } from '@relevo/client/internal';
 import type { RecordInfo } from '../api.ts';
-import { untransformedJson } from '../codec.ts';
+import { jsonBeforeSchemaTransform } from '../codec.ts';
 import { RecordFailure } from '../error-policy.ts';
-import { Counters } from '../metrics.ts';
+import { StreamsWorkCounters } from '../metrics.ts';
 import { NO_HEADERS } from '../operators/operator.ts';
-import type { Event, Field, TaskContext } from '../operators/operator.ts';
-import type { Settings } from '../options.ts';
+import type { Event, RecordKeyOrValue, TaskContext } from '../operators/operator.ts';
+import type { ResolvedStreamsSettings } from '../options.ts';
 import { deadLetterValue } from '../output-format.ts';
-import { Spans } from '../spans.ts';
-import type { GlobalStore } from '../state/global-store.ts';
-import type { StoreOwner } from '../state/store.ts';
-import { encodeEvent } from './repartition-format.ts';
-import type { RunningCall } from './running-calls.ts';
+import { StreamsTraceSpans } from '../spans.ts';
+import type { GlobalTableStore } from '../state/global-store.ts';
+import type { StateStoreOwner } from '../state/store.ts';
+import { encodeRepartitionEvent } from './repartition-format.ts';
+import type { RunningUserCallback } from './running-calls.ts';
 
 /** An output topic's limits. We check them early, as a record rejected by the broker fails the whole transaction. */
-export interface TopicLimits {
+export interface OutputTopicLimits {
   readonly bytesMax: number;
   readonly needsKey: boolean;
   /** The topic's `retention.ms`, or Infinity if old record timestamps do not lead to deletion. */
@@ -31,7 +31,7 @@ export interface TopicLimits {
   readonly aheadMaxMs: number;
 }
 
-export const DEFAULT_TOPIC_LIMITS: TopicLimits = {
+export const DEFAULT_TOPIC_LIMITS: OutputTopicLimits = {
   bytesMax: 1_048_588,
   needsKey: false,
   retentionMs: Infinity,
@@ -40,16 +40,16 @@ export const DEFAULT_TOPIC_LIMITS: TopicLimits = {
 };
 
 /** The environment in which a task runs: an instance, or the test driver. */
-export interface TaskHost {
+export interface StreamTaskHost {
   /** False for a virtual clock, which stands still while tasks run, so that they must not wait for it. */
   readonly isRealTime: boolean;
   readonly tracing: Tracing | undefined;
   readonly registry?: SchemaRegistryClient;
-  globalStore(name: string): GlobalStore;
+  globalStore(name: string): GlobalTableStore;
   wallMs(): number;
   /** A task waits for its checkpoint when it holds this many bytes of outputs and state changes. */
   bytesMax(): number;
-  limitsOf(topic: string): TopicLimits;
+  limitsOf(topic: string): OutputTopicLimits;
   /** Asks the host to run its tasks, because one may be able to continue. */
   wake(): void;
   warn(
@@ -63,15 +63,15 @@ export interface TaskHost {
 const RECORD_OVERHEAD_BYTES = 100;
 const HEADER_OVERHEAD_BYTES = 10;
 
-export class TaskState implements TaskContext, StoreOwner {
-  readonly settings: Settings;
-  readonly host: TaskHost;
+export class StreamTaskState implements TaskContext, StateStoreOwner {
+  readonly settings: ResolvedStreamsSettings;
+  readonly host: StreamTaskHost;
   readonly partition: number;
-  readonly spans: Spans | undefined;
-  readonly calls: Set<RunningCall> = new Set();
-  /** The wall-clock time at the start of the current `Task.run`. */
+  readonly spans: StreamsTraceSpans | undefined;
+  readonly calls: Set<RunningUserCallback> = new Set();
+  /** The wall-clock time at the start of the current `StreamTask.run`. */
   wallMs: number;
-  counters: Counters = new Counters();
+  counters: StreamsWorkCounters = new StreamsWorkCounters();
   records: PreparedRecord[] = [];
   /** The size of the output records and the cached store entries since the last checkpoint. */
   bytes = 0;
@@ -90,12 +90,12 @@ export class TaskState implements TaskContext, StoreOwner {
   /** For each topic, when we last warned that output records are older than its retention. Limits repeats. */
   readonly #warnedMs = new Map<string, number>();
 
-  constructor(settings: Settings, host: TaskHost, partition: number) {
+  constructor(settings: ResolvedStreamsSettings, host: StreamTaskHost, partition: number) {
     this.settings = settings;
     this.host = host;
     this.partition = partition;
     this.wallMs = host.wallMs();
-    this.spans = host.tracing && new Spans(host.tracing, settings.id);
+    this.spans = host.tracing && new StreamsTraceSpans(host.tracing, settings.id);
     // Avoid Node's listener leak warning: any number of `mapAsync` calls may listen to this signal.
     setMaxListeners(0, this.signal);
   }
@@ -145,8 +145,8 @@ export class TaskState implements TaskContext, StoreOwner {
 
   write(
     topic: string,
-    key: Field,
-    value: Field,
+    key: RecordKeyOrValue,
+    value: RecordKeyOrValue,
     { timestamp, headers }: Omit<RecordInfo, 'key'>,
     encoded?: Pick<PreparedRecord, 'definition' | 'canonicalKey'>,
   ): void {
@@ -196,7 +196,7 @@ export class TaskState implements TaskContext, StoreOwner {
       topic,
       undefined,
       event.key,
-      encodeEvent(this.partition, watermarkMs, event, this.isEventAhead),
+      encodeRepartitionEvent(this.partition, watermarkMs, event, this.isEventAhead),
       event.headers,
     );
     this.records.push(this.spans?.traced(record) ?? record);
@@ -207,8 +207,8 @@ export class TaskState implements TaskContext, StoreOwner {
   internalRecord(
     topic: string,
     partition: number | undefined,
-    key: Field,
-    value: Field,
+    key: RecordKeyOrValue,
+    value: RecordKeyOrValue,
     headers: Event['headers'] = NO_HEADERS,
   ): PreparedRecord {
     return { topic, key, value, headers, timestamp: this.wallMs, partition, choose: undefined };
@@ -245,7 +245,7 @@ export class TaskState implements TaskContext, StoreOwner {
     ] as const;
     const { key, value, headers } = origin ?? {
       ...event,
-      value: deadLetterValue(untransformedJson(event)),
+      value: deadLetterValue(jsonBeforeSchemaTransform(event)),
     };
     this.write(topic, key, value, {
       timestamp: this.wallMs,

@@ -5,53 +5,53 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { PreparedRecord } from '@relevo/client/internal';
-import { Counters } from '../metrics.ts';
+import { StreamsWorkCounters } from '../metrics.ts';
 import { NO_TIME } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
-import type { LocalStore } from '../state/local-store.ts';
-import { Store } from '../state/store.ts';
-import { parentsOf } from '../topology/graph.ts';
-import type { Step } from '../topology/graph.ts';
+import type { LocalStateStore } from '../state/local-store.ts';
+import { TaskStateStore } from '../state/store.ts';
+import { parentStepsOf } from '../topology/graph.ts';
+import type { TopologyStep } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import { WatermarkAnnouncer } from './watermark-announcer.ts';
-import { HOLD_BACK_MAX_MS } from './input.ts';
+import { RECORD_HOLD_BACK_MAX_MS } from './input.ts';
 import type { TaskInput, RecordSource } from './input.ts';
 import { RepartitionInput } from './repartition-input.ts';
-import { StepNode } from './step-node.ts';
-import { TaskState } from './task-state.ts';
-import type { TaskHost } from './task-state.ts';
+import { TopologyStepNode } from './step-node.ts';
+import { StreamTaskState } from './task-state.ts';
+import type { StreamTaskHost } from './task-state.ts';
 import { TopicInput } from './topic-input.ts';
 
-export interface TaskParts {
+export interface StreamTaskParts {
   readonly stage: SubTopology;
   readonly partition: number;
   /** The input partitions, positioned at their committed offsets. */
   readonly sources: readonly RecordSource[];
   /** Returns the local store for a changelog topic, already restored to match the committed input offsets. */
-  localStore(changelog: string): LocalStore;
+  localStore(changelog: string): LocalStateStore;
 }
 
 /** A task's outputs, state changes and offsets, to be committed in one transaction. */
-export interface Checkpoint {
+export interface StreamTaskCheckpoint {
   /** One list of changelog records for each store, and then one list of all other records. */
   readonly lists: readonly (readonly PreparedRecord[])[];
   /** The metadata to commit with each source's offset, by topic. */
   readonly metadata: ReadonlyMap<string, string>;
   readonly offsets: ReadonlyMap<string, number>;
-  readonly counters: Counters;
+  readonly counters: StreamsWorkCounters;
   /** Updates the local stores after the commit. `lastOffsets` has each changelog's last written offset, or -1. */
   apply(lastOffsets: readonly number[]): Promise<void>;
 }
 
-export class Task {
-  readonly state: TaskState;
+export class StreamTask {
+  readonly state: StreamTaskState;
   /** The task's inputs. Tables come first, so that their updates are processed before events with the same time. */
   readonly inputs: TaskInput[] = [];
   /** Records of input topics with a later time than this are not taken. It is set while the instance closes. */
   holdAfterMs: number = Infinity;
   readonly #plan: TopologyPlan;
-  readonly #nodes = new Map<Step, StepNode>();
-  readonly #stores = new Map<string, Store>();
+  readonly #nodes = new Map<TopologyStep, TopologyStepNode>();
+  readonly #stores = new Map<string, TaskStateStore>();
   readonly #announcers: WatermarkAnnouncer[] = [];
   /**
    * Whether to delay table updates briefly. Stream events arrive later if they pass through a
@@ -64,9 +64,9 @@ export class Task {
   /** The time of the last record that `holdAfterMs` has held back. No input had an older one. */
   #heldMs = NO_TIME;
 
-  constructor(plan: TopologyPlan, parts: TaskParts, host: TaskHost) {
+  constructor(plan: TopologyPlan, parts: StreamTaskParts, host: StreamTaskHost) {
     this.#plan = plan;
-    this.state = new TaskState(plan.graph.settings, host, parts.partition);
+    this.state = new StreamTaskState(plan.graph.settings, host, parts.partition);
     for (const step of parts.stage.steps) this.#addNode(step, parts);
     for (const stage of plan.stages) {
       for (const source of stage.sources) {
@@ -120,7 +120,7 @@ export class Task {
    * Collects the work to commit. Returns undefined if nothing is new or if events are in flight; in
    * the latter case, the task takes no records until the next call. Throws like `run`.
    */
-  checkpoint(): Checkpoint | undefined {
+  checkpoint(): StreamTaskCheckpoint | undefined {
     const { state } = this;
     if (state.failure !== undefined) throw state.failure;
     state.isDraining = state.eventsInFlight > 0;
@@ -137,7 +137,7 @@ export class Task {
     }));
     this.#checkpointed = progress;
     state.records = [];
-    state.counters = new Counters();
+    state.counters = new StreamsWorkCounters();
     state.bytes = 0;
     return {
       counters,
@@ -192,7 +192,7 @@ export class Task {
     if (
       this.#delaysTableUpdates &&
       hasOnlyRows &&
-      Math.abs(state.wallMs - oldestMs) < HOLD_BACK_MAX_MS
+      Math.abs(state.wallMs - oldestMs) < RECORD_HOLD_BACK_MAX_MS
     )
       return this.#wait();
     if (oldestMs > this.holdAfterMs && oldest instanceof TopicInput) {
@@ -232,18 +232,18 @@ export class Task {
     return this.inputs.map(({ offset, metadata }) => `${offset}${metadata}`).join();
   }
 
-  #addNode(step: Step, parts: TaskParts): void {
+  #addNode(step: TopologyStep, parts: StreamTaskParts): void {
     const plan = this.#plan;
-    let store: Store | undefined;
+    let store: TaskStateStore | undefined;
     if (step.store !== undefined) {
       const changelog = plan.graph.internalTopic(step.store, 'changelog');
-      store = new Store(parts.localStore(changelog), this.state);
+      store = new TaskStateStore(parts.localStore(changelog), this.state);
       this.#stores.set(changelog, store);
     }
-    const node = new StepNode(
+    const node = new TopologyStepNode(
       step,
       this.state,
-      parentsOf(step).flatMap((parent) => this.#nodes.get(parent) ?? []),
+      parentStepsOf(step).flatMap((parent) => this.#nodes.get(parent) ?? []),
       store,
     );
     this.#nodes.set(step, node);

@@ -4,21 +4,21 @@ import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import { isSchemaPending, partitionForKey, withoutSchemaIdHeaders } from '@relevo/client/internal';
 import { PartitionDeserializer } from '../deserialization.ts';
-import { NO_TIME, resultEvent, requireNonThenable } from '../operators/operator.ts';
+import { NO_TIME, createResultEvent, requireNonThenable } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
-import { topologyError, upstreamOf } from '../topology/graph.ts';
+import { topologyError, upstreamStepsOf } from '../topology/graph.ts';
 import type { InputTopic } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
-import { decodeFields } from '../typed-topics.ts';
+import { decodeRecordKeyAndValue } from '../typed-topics.ts';
 import { checkedTimestamp } from '../values.ts';
-import { HOLD_BACK_MAX_MS } from './input.ts';
+import { RECORD_HOLD_BACK_MAX_MS } from './input.ts';
 import type { TaskInput, RawRecord, RecordSource } from './input.ts';
-import { OUTLIER_RUN_MAX, LOOK_AHEAD_RECORDS, LookAheadQueue } from './look-ahead.ts';
-import { PartitionClock } from './partition-clock.ts';
-import type { StepNode } from './step-node.ts';
+import { TIMESTAMP_OUTLIER_RUN_MAX, LOOK_AHEAD_RECORDS, LookAheadQueue } from './look-ahead.ts';
+import { PartitionEventTimeClock } from './partition-clock.ts';
+import type { TopologyStepNode } from './step-node.ts';
 
 /** A report that a partition ends at `endOffset`, and has had no new record since the wall-clock time `sinceMs`. */
-export interface IdleReport {
+export interface IdlePartitionReport {
   readonly endOffset: number;
   readonly sinceMs: number;
   readonly peersDelayMs: number;
@@ -42,13 +42,13 @@ const STALE_AT_START_MS = 365 * 86_400_000;
 export class TopicInput implements TaskInput {
   readonly source: RecordSource;
   readonly isTable: boolean;
-  readonly clock: PartitionClock;
+  readonly clock: PartitionEventTimeClock;
   /** A report that the partition is idle. It takes effect when the task has read up to its `endOffset`. */
-  quiet: IdleReport | undefined;
+  quiet: IdlePartitionReport | undefined;
   orderMs: number = NO_TIME;
   isAhead = false;
   hasTaken = false;
-  readonly #node: StepNode;
+  readonly #node: TopologyStepNode;
   readonly #topic: InputTopic;
   readonly #partitions: number;
   readonly #deserializer: PartitionDeserializer;
@@ -61,9 +61,9 @@ export class TopicInput implements TaskInput {
   #lowestUpcomingMs = NO_TIME;
   #waitsForSchema = false;
 
-  constructor(source: RecordSource, node: StepNode, topic: InputTopic, plan: TopologyPlan) {
+  constructor(source: RecordSource, node: TopologyStepNode, topic: InputTopic, plan: TopologyPlan) {
     const stage = plan.subTopologyOf(node.step);
-    const fed = plan.graph.steps.filter((step) => upstreamOf(step).includes(node.step));
+    const fed = plan.graph.steps.filter((step) => upstreamStepsOf(step).includes(node.step));
     const graces = fed.flatMap(({ graceMs }) => graceMs || []);
     const usesTime =
       stage.sources.length > 1 ||
@@ -71,7 +71,7 @@ export class TopicInput implements TaskInput {
     const { timeJumpMaxMs, lateness } = node.task.settings;
     this.source = source;
     this.isTable = plan.tableTopics.has(source.topic);
-    this.clock = new PartitionClock(source.metadata, timeJumpMaxMs, lateness);
+    this.clock = new PartitionEventTimeClock(source.metadata, timeJumpMaxMs, lateness);
     this.#node = node;
     this.#topic = topic;
     this.#partitions = stage.partitions;
@@ -137,7 +137,8 @@ export class TopicInput implements TaskInput {
 
   /** Whether the previous record must confirm this one's time. A partition's first has none, so a full look-ahead does. */
   #needsPrevious({ timestamp }: Event): boolean {
-    const isConfirmedStart = this.clock.timeMs === NO_TIME && this.#entries.size > OUTLIER_RUN_MAX;
+    const isConfirmedStart =
+      this.clock.timeMs === NO_TIME && this.#entries.size > TIMESTAMP_OUTLIER_RUN_MAX;
     return this.#lowestUpcomingMs === timestamp && !isConfirmedStart;
   }
 
@@ -212,13 +213,17 @@ export class TopicInput implements TaskInput {
    */
   #shouldHoldBack({ readMs }: Entry): boolean {
     const { host, wallMs } = this.#node.task;
-    if (this.#entries.size > OUTLIER_RUN_MAX || this.#entriesMax === 1 || !host.isRealTime)
+    if (
+      this.#entries.size > TIMESTAMP_OUTLIER_RUN_MAX ||
+      this.#entriesMax === 1 ||
+      !host.isRealTime
+    )
       return false;
     const delayMs = readMs - this.#lowestUpcomingMs;
     return (
-      delayMs > HOLD_BACK_MAX_MS &&
-      delayMs < this.clock.delayMs - HOLD_BACK_MAX_MS &&
-      Math.abs(wallMs - readMs) < HOLD_BACK_MAX_MS
+      delayMs > RECORD_HOLD_BACK_MAX_MS &&
+      delayMs < this.clock.delayMs - RECORD_HOLD_BACK_MAX_MS &&
+      Math.abs(wallMs - readMs) < RECORD_HOLD_BACK_MAX_MS
     );
   }
 
@@ -250,7 +255,7 @@ export class TopicInput implements TaskInput {
         return undefined;
       }
       const event = {
-        ...resultEvent(origin.key && String(origin.key), origin.value, timestamp),
+        ...createResultEvent(origin.key && String(origin.key), origin.value, timestamp),
         headers,
         origin,
       };
@@ -270,7 +275,7 @@ export class TopicInput implements TaskInput {
   #eventOf(origin: NonNullable<Event['origin']>): Event | 'pending' {
     const { definition } = this.#topic;
     const fields = definition
-      ? decodeFields(definition, origin, this.#node.task.host.registry)
+      ? decodeRecordKeyAndValue(definition, origin, this.#node.task.host.registry)
       : this.#deserializer.deserializeFields(origin);
     if (fields === 'pending') return fields;
     const { key, value } = fields;

@@ -11,8 +11,8 @@ import { NO_HEADERS, NO_TIME } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import type { RawRecord, RecordSource } from './input.ts';
 import { decodeRepartitionMessage } from './repartition-format.ts';
-import type { WatermarkAnnouncement, EventMessage } from './repartition-format.ts';
-import type { TaskState } from './task-state.ts';
+import type { WatermarkAnnouncement, RepartitionEventMessage } from './repartition-format.ts';
+import type { StreamTaskState } from './task-state.ts';
 
 export interface QueuedEvent extends Pick<Event, 'key' | 'headers'> {
   readonly offset: number;
@@ -20,7 +20,7 @@ export interface QueuedEvent extends Pick<Event, 'key' | 'headers'> {
   readonly bytes: number;
   readonly text: string;
   /** The parsed record value, or undefined if it is not in the format of a repartition topic. */
-  readonly message: EventMessage | undefined;
+  readonly message: RepartitionEventMessage | undefined;
 }
 
 export class UpstreamTask {
@@ -60,13 +60,13 @@ export class UpstreamQueues {
   /** The highest time by which an event that was read is ordered. */
   newestMs: number = NO_TIME;
   readonly #source: RecordSource;
-  readonly #task: TaskState;
+  readonly #task: StreamTaskState;
   #endAtStart: number | undefined;
   #bytes = 0;
   /** The upstream task whose records the last seek was meant to read. */
   #seekTarget: UpstreamTask | undefined;
 
-  constructor(source: RecordSource, task: TaskState, writers: UpstreamTask[]) {
+  constructor(source: RecordSource, task: StreamTaskState, writers: UpstreamTask[]) {
     this.#source = source;
     this.#task = task;
     this.writers = writers;
@@ -153,7 +153,7 @@ export class UpstreamQueues {
     writer: UpstreamTask,
     record: RawRecord,
     text: string,
-    message: EventMessage | undefined,
+    message: RepartitionEventMessage | undefined,
   ): void {
     const key = record.key?.toString() ?? null;
     let bytes = OVERHEAD_BYTES + text.length + (key?.length ?? 0);

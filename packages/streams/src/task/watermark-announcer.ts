@@ -1,12 +1,12 @@
 /** Writes a task's event-time progress ("announcements") to all partitions of a repartition topic. */
 import { NO_TIME } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
-import { upstreamOf } from '../topology/graph.ts';
+import { upstreamStepsOf } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import type { TaskInput } from './input.ts';
-import { encodeAnnouncement } from './repartition-format.ts';
-import type { StepNode } from './step-node.ts';
-import type { TaskState } from './task-state.ts';
+import { encodeWatermarkAnnouncement } from './repartition-format.ts';
+import type { TopologyStepNode } from './step-node.ts';
+import type { StreamTaskState } from './task-state.ts';
 
 /** The minimum time between a task's watermark records. They go to every partition, so they are expensive. */
 const INTERVAL_MS = 250;
@@ -18,7 +18,7 @@ const RENEWAL_MS_MIN = 1_000;
  * second.
  */
 export const watermarkResendIntervalMs = (
-  { host, settings }: TaskState,
+  { host, settings }: StreamTaskState,
   writers: number,
   readers: number,
 ): number =>
@@ -27,7 +27,7 @@ export const watermarkResendIntervalMs = (
     : Infinity;
 
 export class WatermarkAnnouncer {
-  readonly #node: StepNode;
+  readonly #node: TopologyStepNode;
   readonly #topic: string;
   readonly #readers: number;
   /** The task's inputs whose events reach the repartition topic. */
@@ -41,14 +41,14 @@ export class WatermarkAnnouncer {
     | undefined;
 
   constructor(
-    node: StepNode,
+    node: TopologyStepNode,
     { topic }: RepartitionTopic,
     reader: SubTopology,
     plan: TopologyPlan,
     inputs: readonly TaskInput[],
   ) {
     const stage = plan.subTopologyOf(node.step);
-    const upstream = upstreamOf(node.step).filter((step) => stage.steps.includes(step));
+    const upstream = upstreamStepsOf(node.step).filter((step) => stage.steps.includes(step));
     this.#node = node;
     this.#topic = topic;
     this.#readers = reader.partitions;
@@ -72,7 +72,7 @@ export class WatermarkAnnouncer {
         ? NO_TIME
         : Math.max(heldMs, Math.min(...this.#inputs.map((input) => input.reachedMs)));
     const isCaughtUp = reachedMs === Infinity;
-    const message = encodeAnnouncement(
+    const message = encodeWatermarkAnnouncement(
       task.partition,
       this.#needsWatermark ? watermarkMs : NO_TIME,
       this.#followsTimers && !isCaughtUp ? NO_TIME : reachedMs,

@@ -20,47 +20,47 @@ import type {
   StreamOptions,
   TableOptions,
 } from '../api.ts';
-import type { Codec } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import { durationToMs } from '../durations.ts';
 import {
   COUNT_AGGREGATION,
   customAggregation,
   reduceAggregation,
 } from '../operators/aggregation.ts';
-import type { Aggregation, AnyAggregator, Combine } from '../operators/aggregation.ts';
+import type { Aggregation, AnyAggregator, CombineValues } from '../operators/aggregation.ts';
 import { mapAsync } from '../operators/map-async.ts';
-import type { AsyncHandler } from '../operators/map-async.ts';
+import type { MapAsyncHandler } from '../operators/map-async.ts';
 import { requireNonThenable } from '../operators/operator.ts';
 import type { EventHandler } from '../operators/operator.ts';
-import { processOperator, processLayout } from '../operators/process.ts';
-import type { AnyProcessor } from '../operators/process.ts';
-import { sessionWindowOperator, sessionsLayout } from '../operators/sessions.ts';
+import { keyedProcessorOperator, processorStoreLayout } from '../operators/process.ts';
+import type { AnyKeyedProcessor } from '../operators/process.ts';
+import { sessionWindowOperator, sessionWindowStoreLayout } from '../operators/sessions.ts';
 import { sinkOperator, typedSinkOperator } from '../operators/sink.ts';
 import type { AnySinkOptions, TypedSinkOptions } from '../operators/sink.ts';
 import { branch, filter, flatMap, keyBy, map, passThrough, peek } from '../operators/stateless.ts';
 import {
-  globalJoin,
-  joinedTables,
-  lookupJoin,
-  mappedTable,
-  storedTable,
-  tableLayout,
+  globalTableJoinOperator,
+  tableJoinOperator,
+  streamTableJoinOperator,
+  mappedTableOperator,
+  storedTableOperator,
+  tableStoreLayout,
 } from '../operators/tables.ts';
 import type { JoinKind, RowHandler } from '../operators/tables.ts';
-import { timeWindows, timeWindowsLayout } from '../operators/time-windows.ts';
+import { timeWindowOperator, timeWindowStoreLayout } from '../operators/time-windows.ts';
 import { WindowJoin } from '../operators/window-join.ts';
-import type { GlobalSource } from '../state/global-store.ts';
+import type { GlobalTableSource } from '../state/global-store.ts';
 import { hasTextKeys, topicNameOf, topicCodec } from '../typed-topics.ts';
 import type { JoinWindow, SessionWindows, TimeWindows } from '../windows.ts';
 import { EventFlow } from './flow.ts';
-import { topologyError, upstreamOf } from './graph.ts';
-import type { Graph, InputTopic } from './graph.ts';
+import { topologyError, upstreamStepsOf } from './graph.ts';
+import type { TopologyGraph, InputTopic } from './graph.ts';
 
-type WithTable = [table: TableBuilder, join: Combine, options?: { readonly name?: string }];
-type WithStream = [name: string, other: StreamBuilder, window: JoinWindow, join: Combine];
+type WithTable = [table: TableBuilder, join: CombineValues, options?: { readonly name?: string }];
+type WithStream = [name: string, other: StreamBuilder, window: JoinWindow, join: CombineValues];
 type WithGlobal =
-  | [table: GlobalTableBuilder, keyOf: EventHandler, join: Combine]
-  | [table: GlobalTableBuilder, join: Combine];
+  | [table: GlobalTableBuilder, keyOf: EventHandler, join: CombineValues]
+  | [table: GlobalTableBuilder, join: CombineValues];
 type JoinArguments = WithTable | WithStream | WithGlobal;
 
 const SERIALIZER_NAMES = { key: true, value: true, storedAs: true } as const;
@@ -68,8 +68,8 @@ const SOURCE_NAMES = { ...SERIALIZER_NAMES, timestamp: true, repartition: true }
 const CONCURRENCY_MAX = 10_000;
 const TIMEOUT_MAX_MS = 86_400_000;
 
-export function streamOf(
-  graph: Graph,
+export function buildSourceStream(
+  graph: TopologyGraph,
   source: string | Topic,
   options: StreamOptions<unknown>,
 ): StreamBuilder {
@@ -93,21 +93,21 @@ export function streamOf(
   );
 }
 
-export function tableOf(
-  graph: Graph,
+export function buildSourceTable(
+  graph: TopologyGraph,
   topic: string | Topic,
   options: TableOptions<unknown>,
 ): TableBuilder {
   checkOptionNames('table', options, { ...SOURCE_NAMES, name: true });
   const { name = topicNameOf(topic), ...rest } = options;
-  return streamOf(graph, topic, { ...rest, tombstones: true }).toTable(name);
+  return buildSourceStream(graph, topic, { ...rest, tombstones: true }).toTable(name);
 }
 
 export class GlobalTableBuilder {
-  readonly source: GlobalSource;
+  readonly source: GlobalTableSource;
   readonly storeName: string;
 
-  constructor(graph: Graph, topic: string | Topic, options: GlobalTableOptions<unknown>) {
+  constructor(graph: TopologyGraph, topic: string | Topic, options: GlobalTableOptions<unknown>) {
     checkOptionNames('global table', options, { ...SERIALIZER_NAMES, name: true });
     const { name = topicNameOf(topic) } = options;
     this.source = { name, options, ...sourceOf(topic, options) };
@@ -156,7 +156,7 @@ class StreamBuilder extends Builder {
     return new StreamBuilder(this.flow.next('map', map(callable('map', handler))));
   }
 
-  mapAsync(handler: AsyncHandler, options: AsyncOptions = {}): StreamBuilder {
+  mapAsync(handler: MapAsyncHandler, options: AsyncOptions = {}): StreamBuilder {
     checkOptionNames('call of mapAsync', options, {
       concurrency: true,
       timeout: true,
@@ -246,18 +246,20 @@ class StreamBuilder extends Builder {
     return this.#joinStream('outerJoin', ...args);
   }
 
-  process(name: string, processor: AnyProcessor): StreamBuilder {
+  process(name: string, processor: AnyKeyedProcessor): StreamBuilder {
     const store = this.flow.graph.newName(name);
     callable('onRecord', processor?.onRecord);
     checkFunction('onTimer', processor.onTimer);
     const codec = codecOf(processor.storedAs);
     const more = {
       store,
-      layout: processLayout(codec),
+      layout: processorStoreLayout(codec),
       hasTimers: processor.onTimer !== undefined,
     };
     return new StreamBuilder(
-      this.flow.partitionedByKey(store).next('process', processOperator(processor, codec), more),
+      this.flow
+        .partitionedByKey(store)
+        .next('process', keyedProcessorOperator(processor, codec), more),
     );
   }
 
@@ -265,9 +267,11 @@ class StreamBuilder extends Builder {
     const store = this.flow.graph.newName(name);
     const { codec } = this.flow.step;
     return new TableBuilder(
-      this.flow
-        .partitionedByKey(store)
-        .next('table', storedTable(codec), { store, codec, layout: tableLayout(codec) }),
+      this.flow.partitionedByKey(store).next('table', storedTableOperator(codec), {
+        store,
+        codec,
+        layout: tableStoreLayout(codec),
+      }),
     );
   }
 
@@ -281,18 +285,23 @@ class StreamBuilder extends Builder {
       args.length === 3 ? args : ([args[0], ownKey, args[1]] as const);
     if (!this.flow.graph.globalTables.includes(source))
       throw topologyError('streams and tables of two applications cannot be combined');
-    const create = globalJoin(kind, source.name, callable(kind, keyOf), callable(kind, join));
+    const create = globalTableJoinOperator(
+      kind,
+      source.name,
+      callable(kind, keyOf),
+      callable(kind, join),
+    );
     return new StreamBuilder(this.flow.next(`${kind}, global table ${source.topic}`, create));
   }
 
   #joinTable(kind: JoinKind, ...[{ flow }, join, options = {}]: WithTable): StreamBuilder {
     checkOptionNames('join', options, { name: true });
-    const tableName = upstreamOf(flow.step).find(({ store }) => store !== undefined)?.store;
+    const tableName = upstreamStepsOf(flow.step).find(({ store }) => store !== undefined)?.store;
     const keyed = this.flow.partitionedByKey(
       options.name === undefined ? `${tableName}-join` : flow.graph.newName(options.name),
     );
     return new StreamBuilder(
-      keyed.next(kind, lookupJoin(kind, callable(kind, join)), { table: flow.step }),
+      keyed.next(kind, streamTableJoinOperator(kind, callable(kind, join)), { table: flow.step }),
     );
   }
 
@@ -321,25 +330,25 @@ class StreamBuilder extends Builder {
 
 class TableBuilder extends Builder {
   map(handler: RowHandler): TableBuilder {
-    return new TableBuilder(this.flow.next('map', mappedTable(callable('map', handler))));
+    return new TableBuilder(this.flow.next('map', mappedTableOperator(callable('map', handler))));
   }
 
   filter(test: RowHandler): TableBuilder {
     callable('filter', test);
     const keep: RowHandler = (value, row) =>
       requireNonThenable(test(value, row)) ? value : undefined;
-    return new TableBuilder(this.flow.nextUnchanged('filter', mappedTable(keep)));
+    return new TableBuilder(this.flow.nextUnchanged('filter', mappedTableOperator(keep)));
   }
 
-  join(other: TableBuilder, join: Combine): TableBuilder {
+  join(other: TableBuilder, join: CombineValues): TableBuilder {
     return this.#join('join', other, join);
   }
 
-  leftJoin(other: TableBuilder, join: Combine): TableBuilder {
+  leftJoin(other: TableBuilder, join: CombineValues): TableBuilder {
     return this.#join('leftJoin', other, join);
   }
 
-  outerJoin(other: TableBuilder, join: Combine): TableBuilder {
+  outerJoin(other: TableBuilder, join: CombineValues): TableBuilder {
     return this.#join('outerJoin', other, join);
   }
 
@@ -347,18 +356,22 @@ class TableBuilder extends Builder {
     return new StreamBuilder(this.flow);
   }
 
-  #join(kind: JoinKind, other: TableBuilder, join: Combine): TableBuilder {
+  #join(kind: JoinKind, other: TableBuilder, join: CombineValues): TableBuilder {
     if (other instanceof GlobalTableBuilder)
       throw topologyError('only a stream can be joined with a global table; use toStream()');
     if (!(other instanceof TableBuilder))
       throw topologyError(
         `${kind} of a table takes a table; with a stream, write stream.join(table, …)`,
       );
-    const isSelfJoin = upstreamOf(this.flow.step).some(
-      (step) => step.store !== undefined && upstreamOf(other.flow.step).includes(step),
+    const isSelfJoin = upstreamStepsOf(this.flow.step).some(
+      (step) => step.store !== undefined && upstreamStepsOf(other.flow.step).includes(step),
     );
     return new TableBuilder(
-      this.flow.combineWith(other.flow, kind, joinedTables(kind, callable(kind, join), isSelfJoin)),
+      this.flow.combineWith(
+        other.flow,
+        kind,
+        tableJoinOperator(kind, callable(kind, join), isSelfJoin),
+      ),
     );
   }
 }
@@ -382,7 +395,7 @@ class GroupBuilder {
     return this.#aggregate(name, COUNT_AGGREGATION);
   }
 
-  reduce(name: string, reduce: Combine): Builder {
+  reduce(name: string, reduce: CombineValues): Builder {
     callable('reduce(name, …)', reduce);
     const { codec } = this.#flow.step;
     // Store the aggregate with a serializer only if the user set one with `storedAs`. The default
@@ -413,16 +426,16 @@ class GroupBuilder {
     );
     if (windows === undefined)
       return new TableBuilder(
-        keyed.next(aggregation.label, storedTable(codec, aggregation), {
+        keyed.next(aggregation.label, storedTableOperator(codec, aggregation), {
           store,
           codec,
-          layout: tableLayout(codec),
+          layout: tableStoreLayout(codec),
         }),
       );
     const [create, layout] =
       windows.kind === 'time'
-        ? [timeWindows(windows, aggregation), timeWindowsLayout(windows, codec)]
-        : [sessionWindowOperator(windows, aggregation), sessionsLayout(windows, codec)];
+        ? [timeWindowOperator(windows, aggregation), timeWindowStoreLayout(windows, codec)]
+        : [sessionWindowOperator(windows, aggregation), sessionWindowStoreLayout(windows, codec)];
     return new StreamBuilder(
       keyed.next(
         `${aggregation.label}, ${windows.label}${windows.isFinal ? '' : ', running'}`,
@@ -447,14 +460,14 @@ const isWithGlobal = (args: JoinArguments): args is WithGlobal =>
 
 /** Lists the input topic definitions that a stream's keys come from. Computed or untyped keys give undefined. */
 const keySourcesOf = ({ step }: EventFlow): (Topic | undefined)[] =>
-  upstreamOf(step, ({ inputs, changesKeys }) => (changesKeys ? [] : inputs)).flatMap(
+  upstreamStepsOf(step, ({ inputs, changesKeys }) => (changesKeys ? [] : inputs)).flatMap(
     ({ reads, changesKeys }) =>
       reads?.kind === 'input' ? [reads.definition] : changesKeys ? [undefined] : [],
   );
 
 const ownKey: EventHandler = (_, { key }) => key;
 
-function codecOf(serializer: StateSerializer<unknown> | undefined): Codec {
+function codecOf(serializer: StateSerializer<unknown> | undefined): StateStoreCodec {
   checkMethods('storedAs', serializer, ['serialize', 'deserialize']);
   return serializer && { kind: 'storedAs', serializer };
 }
@@ -462,7 +475,7 @@ function codecOf(serializer: StateSerializer<unknown> | undefined): Codec {
 function sourceOf(
   topic: string | Topic,
   options: GlobalTableOptions<unknown>,
-): Pick<GlobalSource, 'topic' | 'definition' | 'codec'> {
+): Pick<GlobalTableSource, 'topic' | 'definition' | 'codec'> {
   const codec = sourceCodec(options);
   if (!isTopic(topic)) return { topic: checkedString('topic', topic), codec };
   if (options.key || options.value)
@@ -472,7 +485,7 @@ function sourceOf(
   return { topic: topic.name, definition: topic, codec: codec ?? topicCodec(topic) };
 }
 
-function sourceCodec({ key, value, storedAs }: GlobalTableOptions<unknown>): Codec {
+function sourceCodec({ key, value, storedAs }: GlobalTableOptions<unknown>): StateStoreCodec {
   checkMethods('key', key, ['deserialize']);
   checkMethods('value', value, ['deserialize']);
   return codecOf(storedAs) ?? (value && { kind: 'source', serializer: value });

@@ -1,5 +1,5 @@
 /** Whether a new topology can continue with the state and the offsets of the stored one. */
-import type { StoredStore, StoredTopology } from '@relevo/domain/stream-topology';
+import type { StoredStateStoreInfo, StoredTopology } from '@relevo/domain/stream-topology';
 
 /** Returns a message for each incompatible change, which says what has changed and what to do. */
 export function topologyConflicts(
@@ -26,7 +26,7 @@ export function topologyConflicts(
  * Returns a message if `next` has other inputs or outputs in place of the stored ones. It may then
  * be a copy of the application, which would take its partitions and its offsets.
  */
-export function copyConflict(
+export function topologyEndpointsConflict(
   stored: StoredTopology,
   next: StoredTopology,
   retiredTopics: readonly string[],
@@ -53,8 +53,8 @@ const externalTopics = (
     .filter((topic) => !internalTopics.includes(topic));
 
 function changeConflict(
-  old: StoredStore,
-  { name, kind, partitions, origin }: StoredStore,
+  old: StoredStateStoreInfo,
+  { name, kind, partitions, origin }: StoredStateStoreInfo,
 ): string | undefined {
   const anew = `undo that, or start it empty under a new name, with retired: ['${name}']`;
   if (old.kind !== kind)
@@ -67,7 +67,7 @@ function changeConflict(
 
 function newStoreConflict(
   stored: StoredTopology,
-  { name, kind, changelog, sources }: StoredStore,
+  { name, kind, changelog, sources }: StoredStateStoreInfo,
 ): string | undefined {
   if (stored.internalTopics.includes(changelog))
     return `the store "${name}" was retired or rolled back, so its state is out of date: use another name`;

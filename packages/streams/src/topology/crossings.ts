@@ -4,9 +4,9 @@
  * topology. Only the kinds and the order of steps can be compared, not the functions in them.
  */
 import { createHash } from 'node:crypto';
-import type { StoredStep, StoredTopology } from '@relevo/domain/stream-topology';
+import type { StoredTopologyStep, StoredTopology } from '@relevo/domain/stream-topology';
 
-type Steps = readonly StoredStep[];
+type Steps = readonly StoredTopologyStep[];
 type Direction = 'before' | 'after';
 
 export interface UnsafeRepartition {
@@ -66,7 +66,7 @@ function movedSteps(
   });
 }
 
-function nameOf({ label, reads, writes, store }: StoredStep): string {
+function nameOf({ label, reads, writes, store }: StoredTopologyStep): string {
   if (store !== undefined) return `the step "${store}"`;
   const topic = reads ?? writes;
   return topic === undefined ? `a step "${label}"` : `a step "${label} ${topic}"`;
@@ -128,7 +128,7 @@ class StepPosition {
     return beyond(this.#at);
   }
 
-  #isNeutral({ label, reads }: StoredStep, index: number): boolean {
+  #isNeutral({ label, reads }: StoredTopologyStep, index: number): boolean {
     const isRepartitioned = reads !== undefined && this.#links.before[index]?.length === 1;
     return NEUTRAL.has(label) || label === 'repartition' || isRepartitioned;
   }

@@ -1,22 +1,26 @@
 /** Appends steps to a topology, and tracks whether a stream is still partitioned by key or needs repartitioning. */
 import type { CreateOperator } from '../operators/operator.ts';
 import { readRepartitioned, repartition } from '../operators/stateless.ts';
-import type { Graph, InputTopic, Step } from './graph.ts';
+import type { TopologyGraph, InputTopic, TopologyStep } from './graph.ts';
 
 export class EventFlow {
-  readonly graph: Graph;
-  readonly step: Step;
+  readonly graph: TopologyGraph;
+  readonly step: TopologyStep;
   /** The input topics whose partitioning these events still have. Undefined if a step has changed their keys. */
   readonly #partitionedLike: readonly InputTopic[] | undefined;
 
-  constructor(graph: Graph, step: Step, placedBy: readonly InputTopic[] | undefined) {
+  constructor(
+    graph: TopologyGraph,
+    step: TopologyStep,
+    placedBy: readonly InputTopic[] | undefined,
+  ) {
     this.graph = graph;
     this.step = graph.add(step);
     this.#partitionedLike = placedBy;
   }
 
   /** Adds a step that keeps the keys. */
-  next(label: string, create: CreateOperator, more: Partial<Step> = {}): EventFlow {
+  next(label: string, create: CreateOperator, more: Partial<TopologyStep> = {}): EventFlow {
     return new EventFlow(
       this.graph,
       { label, create, inputs: [this.step], ...more },
@@ -41,7 +45,7 @@ export class EventFlow {
     other: EventFlow,
     label: string,
     create: CreateOperator,
-    more: Partial<Step> = {},
+    more: Partial<TopologyStep> = {},
   ): EventFlow {
     const placedBy = this.#partitionedLike &&
       other.#partitionedLike && [...this.#partitionedLike, ...other.#partitionedLike];

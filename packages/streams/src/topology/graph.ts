@@ -4,22 +4,22 @@ import { RelevoError } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import { invalidArgument } from '@relevo/client/internal';
 import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
-import type { StoredStep } from '@relevo/domain/stream-topology';
+import type { StoredTopologyStep } from '@relevo/domain/stream-topology';
 import type { StreamOptions } from '../api.ts';
-import type { Codec } from '../codec.ts';
+import type { StateStoreCodec } from '../codec.ts';
 import type { CreateOperator, StoreLayout } from '../operators/operator.ts';
-import type { Settings } from '../options.ts';
-import type { GlobalSource } from '../state/global-store.ts';
+import type { ResolvedStreamsSettings } from '../options.ts';
+import type { GlobalTableSource } from '../state/global-store.ts';
 
-export interface Step {
+export interface TopologyStep {
   /** The step's kind, such as `tumbling 1m`. Deployments compare it, so it must change if the store's format does. */
   readonly label: string;
   readonly create: CreateOperator;
   /** The steps whose events and watermarks this step receives. */
-  readonly inputs: readonly Step[];
+  readonly inputs: readonly TopologyStep[];
   /** A table in which this step looks up rows, without receiving its events. */
-  readonly table?: Step;
-  readonly reads?: Source;
+  readonly table?: TopologyStep;
+  readonly reads?: TopologySourceTopic;
   readonly writes?: string | undefined;
   /** Whether the step writes a table's changes, so that only the last record of each key matters. */
   readonly writesTable?: boolean;
@@ -27,7 +27,7 @@ export interface Step {
   /** How queries read the step's store. Undefined means that it cannot be queried. */
   readonly layout?: StoreLayout;
   /** The serializer for this step's output values, if they later go into a state store or a repartition topic. */
-  readonly codec?: Codec;
+  readonly codec?: StateStoreCodec;
   readonly changesKeys?: boolean;
   readonly hasTimers?: boolean;
   readonly isAsync?: boolean;
@@ -35,7 +35,7 @@ export interface Step {
   readonly graceMs?: number;
 }
 
-export type Source = InputTopic | RepartitionTopic;
+export type TopologySourceTopic = InputTopic | RepartitionTopic;
 
 export interface InputTopic {
   readonly kind: 'input';
@@ -49,20 +49,20 @@ export interface InputTopic {
 export interface RepartitionTopic {
   readonly kind: 'repartition';
   readonly topic: string;
-  readonly writer: Step;
+  readonly writer: TopologyStep;
 }
 
 export const topologyError = (message: string): RelevoError =>
   new RelevoError('INVALID_ARGUMENT', message);
 
-export const parentsOf = ({ inputs, table }: Step): readonly Step[] =>
+export const parentStepsOf = ({ inputs, table }: TopologyStep): readonly TopologyStep[] =>
   table ? [...inputs, table] : inputs;
 
 /** Returns the step and all steps whose events reach it, including through repartition topics. */
-export function upstreamOf(
-  step: Step,
-  parents: (step: Step) => readonly Step[] = ({ inputs }) => inputs,
-): readonly Step[] {
+export function upstreamStepsOf(
+  step: TopologyStep,
+  parents: (step: TopologyStep) => readonly TopologyStep[] = ({ inputs }) => inputs,
+): readonly TopologyStep[] {
   const found = new Set([step]);
   for (const each of found) {
     for (const parent of each.reads?.kind === 'repartition' ? [each.reads.writer] : parents(each))
@@ -71,19 +71,19 @@ export function upstreamOf(
   return [...found];
 }
 
-export const inputTopicsOf = (steps: readonly Step[]): string[] =>
+export const inputTopicsOf = (steps: readonly TopologyStep[]): string[] =>
   steps.flatMap(({ reads }) => (reads?.kind === 'input' ? reads.topic : []));
 
-export class Graph {
-  readonly settings: Settings;
+export class TopologyGraph {
+  readonly settings: ResolvedStreamsSettings;
   /** All steps in topological order: each comes after its inputs. */
-  readonly steps: Step[] = [];
+  readonly steps: TopologyStep[] = [];
   /** The global tables. They belong to no stage, and have neither offsets nor changelogs. */
-  readonly globalTables: GlobalSource[] = [];
+  readonly globalTables: GlobalTableSource[] = [];
   /** Whether the application has started, after which no step can be added. */
   isFrozen = false;
 
-  constructor(settings: Settings) {
+  constructor(settings: ResolvedStreamsSettings) {
     this.settings = settings;
   }
 
@@ -112,10 +112,10 @@ export class Graph {
     return name;
   }
 
-  add(step: Step): Step {
+  add(step: TopologyStep): TopologyStep {
     const { reads, writes } = step;
     this.#checkAddition([reads?.topic, writes]);
-    if (!parentsOf(step).every((parent) => this.steps.includes(parent)))
+    if (!parentStepsOf(step).every((parent) => this.steps.includes(parent)))
       throw topologyError('streams and tables of two applications cannot be combined');
     if (reads && this.steps.some((other) => other.reads?.topic === reads.topic)) {
       throw topologyError(
@@ -128,18 +128,18 @@ export class Graph {
     return step;
   }
 
-  addGlobalTable(table: GlobalSource): void {
+  addGlobalTable(table: GlobalTableSource): void {
     this.#checkAddition([table.topic]);
     this.newName(table.name);
     this.globalTables.push(table);
   }
 
-  describe(): StoredStep[] {
+  describe(): StoredTopologyStep[] {
     return this.steps.map((step) => {
       const { label, reads, writes, store } = step;
       return {
         label,
-        inputs: parentsOf(step).map((parent) => this.steps.indexOf(parent)),
+        inputs: parentStepsOf(step).map((parent) => this.steps.indexOf(parent)),
         reads: reads?.topic,
         writes,
         store,

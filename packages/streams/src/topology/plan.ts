@@ -5,12 +5,12 @@
 import { assert } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { inputTopicsOf, topologyError, parentsOf, upstreamOf } from './graph.ts';
-import type { Graph, Source, Step } from './graph.ts';
+import { inputTopicsOf, topologyError, parentStepsOf, upstreamStepsOf } from './graph.ts';
+import type { TopologyGraph, TopologySourceTopic, TopologyStep } from './graph.ts';
 
 export interface SubTopology {
-  readonly steps: readonly Step[];
-  readonly sources: readonly Source[];
+  readonly steps: readonly TopologyStep[];
+  readonly sources: readonly TopologySourceTopic[];
   readonly changelogs: readonly string[];
   readonly partitions: number;
 }
@@ -24,7 +24,7 @@ export interface PlannedTopic {
 type PartitionsOf = (topic: string) => number | undefined;
 
 export class TopologyPlan {
-  readonly graph: Graph;
+  readonly graph: TopologyGraph;
   readonly stages: SubTopology[] = [];
   readonly topics: Map<string, PlannedTopic> = new Map();
   /** Maps each topic that feeds a window or timer to all input topics that feed that same window or timer. */
@@ -35,7 +35,7 @@ export class TopologyPlan {
   readonly globalPartitions: Map<string, number | undefined> = new Map();
 
   /** Throws if an input topic is missing, or if joined or merged topics have different partition counts. */
-  constructor(graph: Graph, partitionsOf: PartitionsOf) {
+  constructor(graph: TopologyGraph, partitionsOf: PartitionsOf) {
     if (graph.steps.length === 0)
       throw topologyError('the application has no steps; begin with app.stream or app.table');
     graph.isFrozen = true;
@@ -50,7 +50,7 @@ export class TopologyPlan {
       this.topics.set(topic, { role: 'output', partitions: partitionsOf(topic) ?? 1 });
     }
     for (const step of graph.steps.filter(({ hasTimers }) => hasTimers)) {
-      const upstream = upstreamOf(step);
+      const upstream = upstreamStepsOf(step);
       for (const topic of topicsReadBy(upstream))
         this.timePeers.set(
           topic,
@@ -58,18 +58,18 @@ export class TopologyPlan {
         );
     }
     this.tableTopics = new Set(
-      graph.steps.flatMap(({ table }) => (table ? topicsReadBy(upstreamOf(table)) : [])),
+      graph.steps.flatMap(({ table }) => (table ? topicsReadBy(upstreamStepsOf(table)) : [])),
     );
   }
 
-  subTopologyOf(step: Step): SubTopology {
+  subTopologyOf(step: TopologyStep): SubTopology {
     const stage = this.stages.find(({ steps }) => steps.includes(step));
     assert(stage !== undefined, 'each step is in a stage');
     return stage;
   }
 
   /** Whether the sub-topology's own output flows back into its input `source`, through repartition topics. */
-  isLoop(stage: SubTopology, source: Source): boolean {
+  isLoop(stage: SubTopology, source: TopologySourceTopic): boolean {
     const sources = new Set([source]);
     for (const each of sources) {
       if (each.kind === 'input') continue;
@@ -86,10 +86,10 @@ export class TopologyPlan {
       .filter(
         ({ store, table, graceMs }) => (store ?? table) !== undefined && graceMs === undefined,
       )
-      .flatMap((step) => upstreamOf(step))
+      .flatMap((step) => upstreamStepsOf(step))
       .filter((step) => step.inputs.length > 1 && !step.hasTimers && stage.steps.includes(step))
       .some((merge) =>
-        upstreamOf(merge).some((step) => step.isAsync && stage.steps.includes(step)),
+        upstreamStepsOf(merge).some((step) => step.isAsync && stage.steps.includes(step)),
       );
   }
 
@@ -98,7 +98,7 @@ export class TopologyPlan {
     const stores = graph.steps.flatMap((step) => {
       if (step.store === undefined) return [];
       const changelog = graph.internalTopic(step.store, 'changelog');
-      const sources = inputTopicsOf(upstreamOf(step)).sort();
+      const sources = inputTopicsOf(upstreamStepsOf(step)).sort();
       return {
         name: step.store,
         kind: step.label,
@@ -115,7 +115,7 @@ export class TopologyPlan {
     return { version: 1, id: graph.settings.id, steps: graph.describe(), stores, internalTopics };
   }
 
-  #addSubTopology(steps: readonly Step[], partitionsOf: PartitionsOf): void {
+  #addSubTopology(steps: readonly TopologyStep[], partitionsOf: PartitionsOf): void {
     const sources = steps.flatMap(({ reads }) => reads ?? []);
     const changelogs = steps.flatMap(({ store }) =>
       store === undefined ? [] : this.graph.internalTopic(store, 'changelog'),
@@ -141,13 +141,13 @@ export class TopologyPlan {
   }
 }
 
-function originOf(input: Step): string {
-  const steps = upstreamOf(input);
+function originOf(input: TopologyStep): string {
+  const steps = upstreamStepsOf(input);
   const topics = inputTopicsOf(steps).sort().join(', ');
   return steps.some(({ changesKeys }) => changesKeys) ? `${topics} with new keys` : topics;
 }
 
-const topicsReadBy = (steps: readonly Step[]): string[] =>
+const topicsReadBy = (steps: readonly TopologyStep[]): string[] =>
   steps.flatMap(({ reads }) => reads?.topic ?? []);
 
 function commonCount(topics: readonly string[], partitionsOf: PartitionsOf): number | undefined {
@@ -165,14 +165,15 @@ function commonCount(topics: readonly string[], partitionsOf: PartitionsOf): num
 }
 
 /** The connected parts of the graph, and their steps, in the order in which they were added. */
-function connected(steps: readonly Step[]): Step[][] {
-  const parts: Step[][] = [];
+function connected(steps: readonly TopologyStep[]): TopologyStep[][] {
+  const parts: TopologyStep[][] = [];
   for (const first of steps) {
     if (parts.some((part) => part.includes(first))) continue;
     const found = new Set([first]);
     for (const step of found) {
       for (const other of steps)
-        if (parentsOf(step).includes(other) || parentsOf(other).includes(step)) found.add(other);
+        if (parentStepsOf(step).includes(other) || parentStepsOf(other).includes(step))
+          found.add(other);
     }
     parts.push(steps.filter((step) => found.has(step)));
   }

@@ -4,11 +4,15 @@
  * remembered, so that a rollback is not rejected as an incompatible change.
  */
 import { createHash } from 'node:crypto';
-import type { StoredStep, StoredTopology, TopologyVersion } from '@relevo/domain/stream-topology';
+import type {
+  StoredTopologyStep,
+  StoredTopology,
+  TopologyVersion,
+} from '@relevo/domain/stream-topology';
 
 const VERSIONS_MAX = 20;
 
-export function knownVersion(
+export function knownTopologyVersion(
   stored: StoredTopology,
   next: StoredTopology,
 ): TopologyVersion | undefined {
@@ -18,7 +22,7 @@ export function knownVersion(
 
 export function nextStoredTopology(stored: StoredTopology, next: StoredTopology): StoredTopology {
   const versions = versionsOf(stored);
-  const version = knownVersion(stored, next) ?? {
+  const version = knownTopologyVersion(stored, next) ?? {
     hash: hashOf(next),
     epoch: Math.max(...versions.map(({ epoch }) => epoch)) + 1,
   };
@@ -37,7 +41,7 @@ export function nextStoredTopology(stored: StoredTopology, next: StoredTopology)
 }
 
 /** Lists the repartition topics that `next` no longer reads, although it keeps a store or output that they feed. */
-export function abandonedTopics(stored: StoredTopology, next: StoredTopology): string[] {
+export function abandonedRepartitionTopics(stored: StoredTopology, next: StoredTopology): string[] {
   const has = (field: 'reads' | 'writes' | 'store', name: string | undefined): boolean =>
     name !== undefined && next.steps.some((step) => step[field] === name);
   const needed = new Set(
@@ -71,7 +75,7 @@ function hashOf({ steps, stores }: StoredTopology): string {
 }
 
 /** Describes each step as `TOPIC,TOPIC>TARGET`: the topics that feed it, and its store or output topic. */
-function dataFlows(steps: readonly StoredStep[]): string[] {
+function dataFlows(steps: readonly StoredTopologyStep[]): string[] {
   const topics: string[][] = [];
   return steps.flatMap(({ inputs, reads, writes, store }) => {
     const from = [...new Set(reads ? [reads] : inputs.flatMap((at) => topics[at] ?? []))].sort();

@@ -15,9 +15,12 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
 import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
-import { TRANSACTION_SHARD_CALL, WRITE_MARKER } from '@relevo/node/peers/calls/transactions';
-import { MarkerSender } from './marker-sender.ts';
-import { MarkerWriter } from './marker-writer.ts';
+import {
+  TRANSACTION_SHARD_CALL,
+  WRITE_TRANSACTION_MARKER_CALL,
+} from '@relevo/node/peers/calls/transactions';
+import { TransactionMarkerSender } from './marker-sender.ts';
+import { TransactionMarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps } from './marker-writer.ts';
 import type { TransactionCoordinators } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
@@ -26,26 +29,27 @@ import { UncleanElectionTracker } from './unclean-election-tracker.ts';
 /** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
 const PARTITION_BYTES = 100;
 
-export interface RunningTransactions {
+export interface TransactionCoordinatorParts {
   readonly coordinators: TransactionCoordinators;
-  readonly markerWriter: MarkerWriter;
+  readonly markerWriter: TransactionMarkerWriter;
   readonly component: NodeComponent;
 }
 
 export function createTransactionCoordinators(
   config: NodeConfig,
   deps: CoordinatorsDeps & Pick<MarkerWriterDeps, 'groups'>,
-): RunningTransactions {
+): TransactionCoordinatorParts {
   const uncleanElections = new UncleanElectionTracker(deps.clock);
   const coordinators = createCoordinators(config, deps, uncleanElections, (order, shard) =>
     sender.send(order, shard),
   );
-  const markerWriter = new MarkerWriter(deps);
-  const sender: MarkerSender = new MarkerSender({
+  const markerWriter = new TransactionMarkerWriter(deps);
+  const sender: TransactionMarkerSender = new TransactionMarkerSender({
     ...deps,
     logger: rateLimitedLogger(deps),
-    writeMarker: deps.brokerCalls.define(WRITE_MARKER, (ordered: WriteMarkerRequest) =>
-      markerWriter.writeForCoordinator(ordered),
+    writeMarker: deps.brokerCalls.define(
+      WRITE_TRANSACTION_MARKER_CALL,
+      (ordered: WriteMarkerRequest) => markerWriter.writeForCoordinator(ordered),
     ),
     coordinatorEpoch: (partition) =>
       deps.partitions.led({ topicId: coordinators.topic?.id ?? '', partition })?.leaderEpoch,

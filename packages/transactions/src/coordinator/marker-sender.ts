@@ -17,13 +17,13 @@ import type { BumpCause } from '@relevo/coordination/transactions/transaction';
 import type { WriteMarkersRequest } from '@relevo/coordination/transactions/transaction-calls';
 import type { BrokerCall } from '@relevo/node/peers/broker-calls';
 import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
-import { MARKER_TIMEOUT_MS } from './marker-writer.ts';
+import { TRANSACTION_MARKER_TIMEOUT_MS } from './marker-writer.ts';
 
 /**
  * Timeout of a call that writes a marker. It is longer than the leader's own timeout, so that the
  * leader still answers if its replicas are slow.
  */
-const CALL_TIMEOUT_MS = MARKER_TIMEOUT_MS + 1_000;
+const CALL_TIMEOUT_MS = TRANSACTION_MARKER_TIMEOUT_MS + 1_000;
 /** Log a warning after this many failed attempts to write a transaction marker: more than a failover causes. */
 const WARN_AFTER_ATTEMPTS = 30;
 
@@ -42,7 +42,7 @@ interface Job {
   readonly coordinatorEpoch: number;
 }
 
-export class MarkerSender {
+export class TransactionMarkerSender {
   readonly #deps: MarkerSenderDeps;
   readonly #jobs = new Map<string, Job>();
   readonly #commits: Counter;

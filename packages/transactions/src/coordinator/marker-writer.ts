@@ -9,7 +9,7 @@ import type {
 } from '@relevo/replicas/partition-io';
 
 /** How long the replicas may take to commit a marker. */
-export const MARKER_TIMEOUT_MS = 3_000;
+export const TRANSACTION_MARKER_TIMEOUT_MS = 3_000;
 /** The most (producer, partition) pairs whose last transaction marker is remembered, to detect duplicates. */
 const REMEMBERED_MAX = 100_000;
 
@@ -22,7 +22,7 @@ export interface MarkerWriterDeps {
   readonly groups: { writeMarker(partition: number, marker: TransactionMarker): Promise<void> };
 }
 
-export class MarkerWriter {
+export class TransactionMarkerWriter {
   readonly #deps: MarkerWriterDeps;
   /**
    * The last committed marker per partition and producer, least recent first, for producers with
@@ -63,7 +63,7 @@ export class MarkerWriter {
     const { partitions, groups } = this.#deps;
     if (this.#led(at).held.topic === GROUPS_TOPIC) return groups.writeMarker(at.partition, marker);
     return new Promise((resolve, reject) => {
-      partitions.appendMarker(at, marker, MARKER_TIMEOUT_MS, (outcome) => {
+      partitions.appendMarker(at, marker, TRANSACTION_MARKER_TIMEOUT_MS, (outcome) => {
         if (outcome.kind === 'appended') resolve();
         else reject(new ApiError(outcome.code, outcome.message));
       });

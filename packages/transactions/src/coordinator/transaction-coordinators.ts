@@ -11,13 +11,13 @@ import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 
 export type TransactionCoordinators = Coordinators<TransactionCalls, WriteMarkersRequest>;
 
-export interface LocatedTransaction extends TransactionDescription {
+export interface TransactionWithCoordinator extends TransactionDescription {
   readonly coordinator: BrokerId;
 }
 
 export interface ListedTransactions {
   /** The transactions that were found, sorted by transactional id. */
-  readonly transactions: readonly LocatedTransaction[];
+  readonly transactions: readonly TransactionWithCoordinator[];
   /**
    * The brokers whose coordinators did not answer. `NO_BROKER` stands for a partition of
    * `__transaction_state` without a leader.

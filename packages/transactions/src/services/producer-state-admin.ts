@@ -10,7 +10,11 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
-import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  TRANSACTIONS_LEVEL,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
@@ -30,8 +34,8 @@ import {
 import type { KnownProducer, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { distinct } from '@relevo/services/core/request-limits';
-import type { MarkerWriter } from '../coordinator/marker-writer.ts';
+import { distinctRequestEntries } from '@relevo/services/core/request-limits';
+import type { TransactionMarkerWriter } from '../coordinator/marker-writer.ts';
 import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
 import { openTransactionKey } from '../coordinator/transaction-monitor.ts';
 
@@ -46,7 +50,7 @@ export interface ProducerStateAdminDeps {
   readonly brokerCalls: BrokerCalls;
   readonly access: AccessControl;
   readonly coordinators: TransactionCoordinators;
-  readonly markerWriter: Pick<MarkerWriter, 'write'>;
+  readonly markerWriter: Pick<TransactionMarkerWriter, 'write'>;
 }
 
 export class ProducerStateAdmin {
@@ -79,7 +83,7 @@ export class ProducerStateAdmin {
     await this.#untilReady();
     const numbers =
       partitions.length > 0
-        ? distinct('partitions', partitions)
+        ? distinctRequestEntries('partitions', partitions)
         : this.#topic(topic).partitions.keys();
     const byLeader = new Map<BrokerId, NamedPartition[]>();
     for (const partition of numbers) {
@@ -233,7 +237,8 @@ export class ProducerStateAdmin {
 
   async #untilReady(): Promise<void> {
     await this.#deps.freshness.untilCurrent();
-    if (levelOf(this.#deps.image().features, METADATA_VERSION) >= TRANSACTIONS_LEVEL) return;
+    if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= TRANSACTIONS_LEVEL)
+      return;
     const message = `this call needs metadata.version ${TRANSACTIONS_LEVEL}: it works as soon as all nodes run a version that supports it`;
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }

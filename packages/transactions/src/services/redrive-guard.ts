@@ -1,7 +1,7 @@
 import { ApiError } from '@relevo/base/errors';
-import { MARKS_SEPARATOR } from '@relevo/client-core/work/redrive-position';
+import { REDRIVE_MARKS_SEPARATOR } from '@relevo/client-core/work/redrive-position';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
-import { NO_MEMBER } from '@relevo/groups/group-service';
+import { NO_GROUP_MEMBERSHIP } from '@relevo/groups/group-service';
 import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 
 /**
@@ -15,19 +15,19 @@ export async function checkRedriveCommit(
   commit: CommitInTransaction,
 ): Promise<CommitInTransaction> {
   const { group } = commit;
-  const request = { group, topics: undefined, ...NO_MEMBER };
+  const request = { group, topics: undefined, ...NO_GROUP_MEMBERSHIP };
   const stored = await groups.callHere('fetchOffsets', request);
   const offsets = commit.offsets.map((next) => {
     const { metadata = '' } =
       stored.find(({ topic, partition }) => topic === next.topic && partition === next.partition) ??
       {};
-    if (metadata.startsWith(`${next.metadata}${MARKS_SEPARATOR}[`))
+    if (metadata.startsWith(`${next.metadata}${REDRIVE_MARKS_SEPARATOR}[`))
       throw new ApiError(
         'INVALID_REQUEST',
         `some dead letters in "${next.topic}" were retried or discarded, and this client would send them again: redrive with version 0.2 or later, or in the console`,
       );
-    return next.metadata.endsWith(MARKS_SEPARATOR)
-      ? { ...next, metadata: next.metadata.slice(0, -MARKS_SEPARATOR.length) }
+    return next.metadata.endsWith(REDRIVE_MARKS_SEPARATOR)
+      ? { ...next, metadata: next.metadata.slice(0, -REDRIVE_MARKS_SEPARATOR.length) }
       : next;
   });
   return { ...commit, offsets };

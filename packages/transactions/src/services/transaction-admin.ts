@@ -3,9 +3,9 @@ import { ApiError } from '@relevo/base/errors';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import {
-  STEPS_PER_SLICE,
+  REGEX_STEPS_PER_SLICE,
   TopicPatterns,
-  stepsToMatch,
+  regexMatchCost,
 } from '@relevo/coordination/groups/topic-patterns';
 import {
   TRANSACTION_STATES,
@@ -18,11 +18,11 @@ import type {
 } from '@relevo/coordination/transactions/transaction-calls';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import { listTransactions } from '../coordinator/transaction-coordinators.ts';
 import type {
   ListedTransactions,
-  LocatedTransaction,
+  TransactionWithCoordinator,
   TransactionCoordinators,
 } from '../coordinator/transaction-coordinators.ts';
 
@@ -39,7 +39,7 @@ export class TransactionAdmin {
     this.#deps = deps;
   }
 
-  describe(caller: Caller, transactionalId: string): Promise<LocatedTransaction> {
+  describe(caller: Caller, transactionalId: string): Promise<TransactionWithCoordinator> {
     return this.#ask(caller, 'describeTransaction', transactionalId);
   }
 
@@ -47,7 +47,7 @@ export class TransactionAdmin {
    * Aborts the open transaction of a transactional id. The producer learns of it with its next
    * call, and can start a new transaction.
    */
-  abort(caller: Caller, transactionalId: string): Promise<LocatedTransaction> {
+  abort(caller: Caller, transactionalId: string): Promise<TransactionWithCoordinator> {
     return this.#ask(caller, 'abortTransaction', transactionalId);
   }
 
@@ -81,8 +81,8 @@ export class TransactionAdmin {
     let steps = 0;
     for (const transaction of all) {
       if (compiled.matcher(transaction.transactionalId).matches()) found.push(transaction);
-      steps += stepsToMatch(compiled.programSize(), transaction.transactionalId);
-      if (steps < STEPS_PER_SLICE) continue;
+      steps += regexMatchCost(compiled.programSize(), transaction.transactionalId);
+      if (steps < REGEX_STEPS_PER_SLICE) continue;
       steps = 0;
       await nextTurn(timers);
     }
@@ -93,7 +93,7 @@ export class TransactionAdmin {
     caller: Caller,
     kind: 'describeTransaction' | 'abortTransaction',
     transactionalId: string,
-  ): Promise<LocatedTransaction> {
+  ): Promise<TransactionWithCoordinator> {
     const { access, coordinators } = this.#deps;
     access.check(caller, kind, 'transactionalId', transactionalId);
     checkTransactionalId(transactionalId);
@@ -119,7 +119,7 @@ export class TransactionAdmin {
 }
 
 const checkFilter = ({ states = [], producerIds = [] }: TransactionFilter): void =>
-  checkCount('filters', states.length + producerIds.length);
+  checkRequestEntryCount('filters', states.length + producerIds.length);
 
 function checkState(state: string): void {
   if (isTransactionState(state)) return;

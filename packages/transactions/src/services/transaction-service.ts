@@ -5,7 +5,7 @@ import { isRedriveId } from '@relevo/client-core/work/redrive-id';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   CommitInTransaction,
-  OffsetRefusal,
+  OffsetCommitRefusal,
   TopicPartitions,
 } from '@relevo/coordination/groups/group-calls';
 import { PRODUCER_EPOCH_MAX } from '@relevo/coordination/transactions/transaction';
@@ -17,14 +17,14 @@ import type {
   TransactionCalls,
 } from '@relevo/coordination/transactions/transaction-calls';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { TopicRights, commitAuthorizedOffsets } from '@relevo/groups/group-rules';
+import { CallerTopicRights, commitAuthorizedOffsets } from '@relevo/groups/group-rules';
 import type { LocatedCoordinator } from '@relevo/node/coordinators/coordinators';
 import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
-import { checkCount } from '@relevo/services/core/request-limits';
+import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
 import { checkRedriveCommit } from './redrive-guard.ts';
 
@@ -55,7 +55,7 @@ export interface TransactionalWrite extends ProducerClaim {
  * What happens to a call if another broker is the coordinator: `any` forwards it, and `here`
  * refuses it with NOT_COORDINATOR.
  */
-export type ForwardingMode = 'any' | 'here';
+export type CoordinatorForwardingMode = 'any' | 'here';
 
 /** Partitions that are added to a transaction, or verified, in one call to its coordinator. */
 interface Gathered {
@@ -94,7 +94,7 @@ export class TransactionService {
   async initProducer(
     caller: Caller,
     request: Omit<InitProducer, 'spareProducerId'>,
-    reach: ForwardingMode,
+    reach: CoordinatorForwardingMode,
   ): Promise<ProducerIdentity> {
     this.#deps.access.check(caller, 'transact', 'transactionalId', request.transactionalId);
     const spareProducerId = await this.#newProducerId();
@@ -109,11 +109,11 @@ export class TransactionService {
     caller: Caller,
     claim: ProducerClaim,
     topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[],
-    reach: ForwardingMode,
+    reach: CoordinatorForwardingMode,
   ): Promise<readonly ErrorCode[]> {
     const { access, image } = this.#deps;
     access.check(caller, 'transact', 'transactionalId', claim.transactionalId);
-    checkCount(
+    checkRequestEntryCount(
       'partitions',
       topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
     );
@@ -151,7 +151,7 @@ export class TransactionService {
     caller: Caller,
     claim: ProducerClaim,
     group: string,
-    reach: ForwardingMode,
+    reach: CoordinatorForwardingMode,
   ): Promise<void> {
     const { access, groups, image } = this.#deps;
     access.check(caller, 'transact', 'transactionalId', claim.transactionalId);
@@ -175,11 +175,11 @@ export class TransactionService {
     caller: Caller,
     request: CommitInTransaction,
     transaction: Pick<TransactionalWrite, 'transactionalId' | 'adds'>,
-  ): Promise<readonly OffsetRefusal[]> {
+  ): Promise<readonly OffsetCommitRefusal[]> {
     const { access, groups } = this.#deps;
     access.check(caller, 'commitOffsets', 'transactionalId', transaction.transactionalId);
     access.check(caller, 'commitOffsets', 'group', request.group);
-    const rights = new TopicRights(access, caller, 'commitOffsets');
+    const rights = new CallerTopicRights(access, caller, 'commitOffsets');
     return commitAuthorizedOffsets(request, rights, async (allowed) => {
       const isRedrive = request.group === transaction.transactionalId && isRedriveId(request.group);
       const commit = isRedrive ? await checkRedriveCommit(groups, allowed) : allowed;
@@ -242,7 +242,7 @@ export class TransactionService {
   async end(
     caller: Caller,
     request: Omit<EndTransaction, 'spareProducerId'>,
-    reach: ForwardingMode,
+    reach: CoordinatorForwardingMode,
   ): Promise<ProducerIdentity> {
     this.#deps.access.check(caller, 'transact', 'transactionalId', request.transactionalId);
     const needsNewId = request.version === 2 && request.producerEpoch === PRODUCER_EPOCH_MAX;
@@ -263,7 +263,7 @@ export class TransactionService {
   #call<Kind extends 'initProducer' | 'addPartitions' | 'endTransaction'>(
     kind: Kind,
     request: TransactionCalls[Kind][0],
-    reach: ForwardingMode,
+    reach: CoordinatorForwardingMode,
   ): Promise<TransactionCalls[Kind][1]> {
     checkTransactionalId(request.transactionalId);
     const { coordinators } = this.#deps;

@@ -20,7 +20,7 @@ import type {
   AppendOutcome,
   PartitionIo,
   Refusal,
-  Verification,
+  TransactionVerificationNeed,
   VerificationGuard,
 } from '@relevo/replicas/partition-io';
 import type { ProduceRequest } from '@relevo/services/core/produce-request-handler';
@@ -125,7 +125,7 @@ export class TransactionalAppends {
     write: TransactionalWrite,
     firstGuard: VerificationGuard,
     { options, sequence }: Batch,
-  ): Promise<Verification> {
+  ): Promise<TransactionVerificationNeed> {
     const { clock, timers, random, partitions, transactions } = this.#deps;
     const untilMs = clock.monotonicMs() + Math.min(options.timeoutMs, RETRY_MS);
     let guard = firstGuard;
@@ -151,7 +151,7 @@ export class TransactionalAppends {
     }
   }
 
-  #settle(batch: Batch, verification: Verification): void {
+  #settle(batch: Batch, verification: TransactionVerificationNeed): void {
     const { partitions } = this.#deps;
     const { request, options, sequence, done } = batch;
     if (verification === 'ongoing') {
@@ -179,7 +179,7 @@ export class TransactionalAppends {
   }
 }
 
-const isGuard = (verification: Verification): verification is VerificationGuard =>
+const isGuard = (verification: TransactionVerificationNeed): verification is VerificationGuard =>
   verification !== 'ongoing' && verification.kind === 'guard';
 
 const refuse = ({ done }: Batch, { code, message }: Refusal): void =>

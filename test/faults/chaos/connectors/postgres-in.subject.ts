@@ -1,6 +1,6 @@
 /** A trigger lists each change after the start of the first copy, and the topic must have it exactly once. */
 import { readTopic } from '@relevo/connect/verify';
-import { STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
+import { PIPELINE_STATUS_TOPIC_SUFFIX } from '@relevo/domain/pipeline-status';
 import { startPostgres } from '../../../lib/servers/postgres.ts';
 import { until } from '../../../lib/wait.ts';
 import type { StartSubject } from './subject.ts';
@@ -29,7 +29,9 @@ export const start: StartSubject = async ({ relevo, topic }) => {
     async feed(from, to) {
       if (
         !isListing &&
-        (await relevo.admin.listTopics()).some((each) => each.topic.endsWith(STATUS_SUFFIX))
+        (await relevo.admin.listTopics()).some((each) =>
+          each.topic.endsWith(PIPELINE_STATUS_TOPIC_SUFFIX),
+        )
       ) {
         await until('the first copy to begin', hasBegun, { deadlineMs: 180_000 });
         await server.query(

@@ -32,7 +32,7 @@ export interface StoredOffset {
   rewindOthers(offsets: PartitionOffsets): Promise<number | undefined>;
 }
 
-export async function openOffset(
+export async function openCassandraOffset(
   client: Client,
   table: string,
   pipeline: string,

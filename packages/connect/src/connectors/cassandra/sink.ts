@@ -11,7 +11,7 @@ import {
 } from '../../pipeline/settings.ts';
 import { ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
-import { namedTargets } from '../../targets/targets.ts';
+import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { TLS_SETTINGS } from '../tls.ts';
 import { CassandraTable } from './table.ts';
@@ -83,7 +83,7 @@ export const create: ConnectorFactory<TableSink & ConnectorWithTargets> = (given
   });
   const table = new CassandraTable(client, { ...settings, pipeline: context.name }, context.logger);
   return {
-    targets: namedTargets('writes', 'table', [settings.table]),
+    targets: namedPipelineTargets('writes', 'table', [settings.table]),
     database: {
       address: `${settings.hosts.toSorted().join()} ${settings.keyspace}`,
       inspect: () => table.inspect().catch(table.rethrowExplained),

@@ -10,7 +10,7 @@ import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
 import { bufferOf, decode, encode, isObject, jsonOf } from '../../values.ts';
 
-export type Statement = (timestamp: number) => [cql: string, values: unknown[]];
+export type CqlStatement = (timestamp: number) => [cql: string, values: unknown[]];
 
 interface Type {
   readonly code: number;
@@ -46,25 +46,25 @@ export const insertInto = (table: string): string =>
   `INSERT INTO ${table} JSON ? DEFAULT UNSET USING TIMESTAMP ?`;
 
 /** Builds the CQL statements that apply the changes to `table`, a name in CQL. Throws a RefusedError. */
-export function buildStatements(
+export function buildCqlStatements(
   table: string,
   { columns, partitionKeys, clusteringKeys }: metadata.TableMetadata,
   changes: readonly Change[],
   unknownFields: 'refuse' | 'ignore',
   earlierKeys: EarlierKeys,
-): Statement[] {
+): CqlStatement[] {
   const keys: Column[] = [...partitionKeys, ...clusteringKeys];
   const where = keys.map(({ name }) => `${quoteIdentifier(name)} = fromJson(?)`).join(' AND ');
   const [insert, remove] = [
     insertInto(table),
     `DELETE FROM ${table} USING TIMESTAMP ? WHERE ${where}`,
   ];
-  const deletion = (key: readonly unknown[]): Statement => {
+  const deletion = (key: readonly unknown[]): CqlStatement => {
     const values = keys.map(({ name, type }, at) => JSON.stringify(valueOf(key[at], type, name)));
     return (timestamp) => [remove, [timestamp, ...values]];
   };
   const names = keys.map(({ name }) => name);
-  return changes.flatMap((change): Statement[] => {
+  return changes.flatMap((change): CqlStatement[] => {
     const { row, before } = change;
     const record = withKeyFor(change.record, keys);
     const fields = row && renamed(row, columns);

@@ -8,16 +8,16 @@ import type { Change, OnTruncate } from '../../changes.ts';
 import type { SinkPartition } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import type { PartitionOffsets, TableWriter } from '../../table-sink.ts';
-import type { DatabaseState } from '../../targets/targets.ts';
+import type { SinkDatabaseState } from '../../targets/targets.ts';
 import {
   OFFSETS_TABLE,
   OFFSETS_COLUMNS,
   deleteOffsets,
-  openOffset,
+  openCassandraOffset,
   writtenTopicIds,
 } from './offsets.ts';
-import { insertInto, quoteIdentifier, buildStatements } from './statements.ts';
-import type { Statement } from './statements.ts';
+import { insertInto, quoteIdentifier, buildCqlStatements } from './statements.ts';
+import type { CqlStatement } from './statements.ts';
 
 interface Settings {
   readonly pipeline: string;
@@ -59,15 +59,15 @@ export class CassandraTable {
 
   async open(partition: SinkPartition): Promise<TableWriter> {
     await (this.#preparing ??= this.#prepare().finally(() => (this.#preparing = undefined)));
-    const stored = await openOffset(
+    const stored = await openCassandraOffset(
       this.#client,
       this.#offsets,
       this.#settings.pipeline,
       partition,
     );
     const write = async (changes: readonly Change[], nextOffset: number): Promise<void> => {
-      const build = async (): Promise<Statement[]> =>
-        buildStatements(
+      const build = async (): Promise<CqlStatement[]> =>
+        buildCqlStatements(
           this.#name,
           await this.#schema(),
           changes,
@@ -120,7 +120,7 @@ export class CassandraTable {
   }
 
   async checkRow(change: Change): Promise<void> {
-    buildStatements(
+    buildCqlStatements(
       this.#name,
       await this.#schema(),
       [change],
@@ -129,7 +129,7 @@ export class CassandraTable {
     );
   }
 
-  async inspect(): Promise<DatabaseState> {
+  async inspect(): Promise<SinkDatabaseState> {
     const { keyspace, table, pipeline } = this.#settings;
     await this.#client.connect();
     const idOf = async (name: string): Promise<string | undefined> => {
@@ -188,7 +188,7 @@ export class CassandraTable {
     let pageState: string | undefined;
     do {
       const page = await this.#client.execute(select, [], pageState ? { pageState } : {});
-      const deletions = page.rows.map((row): Statement => () => [
+      const deletions = page.rows.map((row): CqlStatement => () => [
         remove,
         [timestamp, ...row.values()],
       ]);
@@ -198,7 +198,7 @@ export class CassandraTable {
   }
 
   async #send(
-    statements: readonly Statement[],
+    statements: readonly CqlStatement[],
     firstTimestamp: number,
     signal: AbortSignal,
   ): Promise<void> {

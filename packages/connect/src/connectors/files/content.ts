@@ -13,7 +13,7 @@ export const FINGERPRINT_BYTES = 1024;
 const BLOCK_BYTES = 256 * 1024;
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
-export interface ContentMark {
+export interface FileContentMark {
   readonly offset: number;
   /** A hash of the last bytes before `offset`. It shows a truncation even if the file has grown again. */
   readonly fingerprint: string;
@@ -80,16 +80,16 @@ export class FileContent {
     return buffer.subarray(0, (await this.#handle.read({ buffer, position })).bytesRead);
   }
 
-  async markAt(offset: number): Promise<ContentMark> {
+  async markAt(offset: number): Promise<FileContentMark> {
     const length = Math.min(offset, FINGERPRINT_BYTES);
     return { offset, fingerprint: fingerprintOf(await this.read(offset - length, length), length) };
   }
 
-  async end(): Promise<ContentMark> {
+  async end(): Promise<FileContentMark> {
     return this.markAt((await this.state()).size);
   }
 
-  async has({ offset, fingerprint }: ContentMark): Promise<boolean> {
+  async has({ offset, fingerprint }: FileContentMark): Promise<boolean> {
     return (await this.markAt(offset)).fingerprint === fingerprint;
   }
 
@@ -130,7 +130,7 @@ const isZero = (bytes: Buffer): boolean => bytes.equals(ZEROS.subarray(0, bytes.
 /** The decompressed content of a gzip file. Reading backwards restarts the decompression. */
 class GzipContent extends FileContent {
   override readonly isPacked = true;
-  readonly #marks = new Map<number, ContentMark>();
+  readonly #marks = new Map<number, FileContentMark>();
   #size = 0;
   #stream: { blocks: AsyncIterator<Buffer>; offset: number; kept: Buffer } | undefined;
 
@@ -170,7 +170,7 @@ class GzipContent extends FileContent {
     }
   }
 
-  override async markAt(offset: number): Promise<ContentMark> {
+  override async markAt(offset: number): Promise<FileContentMark> {
     const mark = this.#marks.get(offset) ?? (await super.markAt(offset));
     this.#marks.set(offset, mark);
     return mark;

@@ -6,7 +6,7 @@ import { guessDelimiter, rowToJsonConverter, parseCsvRow } from './csv.ts';
 import type { FileSourceSettings } from './settings.ts';
 
 /** The parser's state, carried from one chunk of a file to the next. */
-export interface ParserState {
+export interface FileParserState {
   /** The number of line endings read so far. */
   lines: number;
   /** Why the last record ended in the middle of a line, if it did. */
@@ -22,9 +22,9 @@ export interface ParserState {
  * What to emit from the end of a file that may still grow. `nothing`: only records known to be
  * complete. `entry`: also one that looks complete, like a stack trace. `line`: even a partial line.
  */
-export type FlushMode = 'nothing' | 'entry' | 'line';
+export type FileTailFlushMode = 'nothing' | 'entry' | 'line';
 
-export class EntryParser {
+export class FileEntryParser {
   readonly records: SourceRecord[] = [];
   /** The number of the chunk's code units that have been consumed. */
   at: number;
@@ -34,19 +34,19 @@ export class EntryParser {
   /** Whether parsing stopped at a CSV header whose newline has not been written yet. */
   isAtHeader = false;
   readonly #chunk: FileChunk;
-  readonly #state: ParserState;
+  readonly #state: FileParserState;
   readonly #settings: FileSourceSettings;
   readonly #key: Buffer;
-  readonly #flush: FlushMode;
+  readonly #flush: FileTailFlushMode;
   #objectOf: ReturnType<typeof rowToJsonConverter> | undefined;
 
   /** Parses the chunk into `records`, and updates `state`. Skips the first `sent` characters, emitted earlier. */
   constructor(
     chunk: FileChunk,
-    state: ParserState,
+    state: FileParserState,
     settings: FileSourceSettings,
     key: Buffer,
-    flush: FlushMode,
+    flush: FileTailFlushMode,
     sent = 0,
   ) {
     this.at = sent;

@@ -11,21 +11,21 @@ import { FatalError } from '../../errors.ts';
 import { OpenFileCache } from './open-file-cache.ts';
 import { openFileContent } from './content.ts';
 import type { FileContent } from './content.ts';
-import { KnownFiles, bySequence } from './known-files.ts';
-import { listFolder, listMatchingFiles, oldestFirst } from './listing.ts';
+import { KnownFiles, byFileSequence } from './known-files.ts';
+import { listFolder, listMatchingFiles, oldestFilesFirst } from './listing.ts';
 import type { ListedFile } from './listing.ts';
-import { logPaths, missedLinkTargets, groupByOriginalPath } from './logs.ts';
+import { tailedLogPathLookup, missedSymlinkTargets, groupByOriginalPath } from './logs.ts';
 import {
   COMPRESSED_SUFFIX,
   nameBeforeCompression,
   nameBeforeRotation,
   pathsBeforeRotation,
-  seriesNameOf,
+  logFileSeriesName,
 } from './names.ts';
-import { readOffsetOf } from './position.ts';
+import { fileReadOffsetOf } from './position.ts';
 import type { FilePosition } from './position.ts';
 import { cursorAfterTruncation } from './read-chunk.ts';
-import { RotationFinder, isInPlace, lastKnownMs } from './rotation.ts';
+import { RotationFinder, isTrackedFileInPlace, fileLastKnownMs } from './rotation.ts';
 import type { LogFileGroup } from './rotation.ts';
 import type { FileSourceSettings } from './settings.ts';
 import type { FileTail } from './tail.ts';
@@ -83,7 +83,7 @@ export class FileSet {
 
   /** Reads a chunk from each file with new data. A file waits for the older files of the same log. */
   async *read(): AsyncIterable<SourceBatch<FilePosition>> {
-    const tails = [...this.#known.tails.values()].sort(bySequence);
+    const tails = [...this.#known.tails.values()].sort(byFileSequence);
     const [successors, oldest] = [
       new Map<FileTail, FileTail | undefined>(),
       new Map<string, FileTail>(),
@@ -105,7 +105,11 @@ export class FileSet {
       if (tail.position !== before) this.#known.update(tail);
       if (records === undefined) continue;
       if (next && before.isCopy) this.#known.update(next);
-      yield { ...this.report(), records, position: `${path}, byte ${readOffsetOf(tail.position)}` };
+      yield {
+        ...this.report(),
+        records,
+        position: `${path}, byte ${fileReadOffsetOf(tail.position)}`,
+      };
     }
   }
 
@@ -146,8 +150,8 @@ export class FileSet {
     if (overwritten() > overwrittenBefore) return this.#scanOnce();
     const byPath = new Map(all.map((file) => [file.path, file]));
     const positions = this.#known.positions();
-    const passed = missedLinkTargets(positions, matches, neighbours);
-    const { rotated, strays } = groupByOriginalPath(all, logPaths(positions), passed);
+    const passed = missedSymlinkTargets(positions, matches, neighbours);
+    const { rotated, strays } = groupByOriginalPath(all, tailedLogPathLookup(positions), passed);
     if (this.#isResumed) this.#known.skipCopiesReadAsTruncations(rotated);
     const members = await this.#known.members(byPath, [...skipped]);
     const copies = new Set<string>();
@@ -210,7 +214,7 @@ export class FileSet {
           errors.set(path, error);
       };
       const known = this.#known.positions();
-      const logs = logPaths(known);
+      const logs = tailedLogPathLookup(known);
       const isWanted = (path: string): boolean =>
         folders.has(dirname(path)) ||
         pathsBeforeRotation(path).some((origin) => logs.has(origin.path));
@@ -244,7 +248,7 @@ export class FileSet {
       const [{ position, id, status }, heir] = [member, rotation.heirs.get(member)];
       const tail = this.#known.tails.get(id ?? '');
       if (heir || status === 'finished') await this.#known.drop(position, tail);
-      if (heir && isInPlace(member))
+      if (heir && isTrackedFileInPlace(member))
         logger.warn(
           'a file was truncated, and is read on in its copy; lines written between the two steps may be lost',
           { path: position.path, copy: heir.path },
@@ -253,14 +257,14 @@ export class FileSet {
       else if (tail?.isOverwritten) {
         logger.warn(
           'a file was truncated or overwritten, and is read from its start; what was not read before is lost',
-          { path: position.path, offset: readOffsetOf(position) },
+          { path: position.path, offset: fileReadOffsetOf(position) },
         );
         if (status === 'truncated' && rotation.missed.length > 0)
           await this.#known.drop(position, tail);
         else {
           const cursor = position.cursor && cursorAfterTruncation(position.cursor);
           const knownUntilMs =
-            position.knownUntilMs === undefined ? undefined : lastKnownMs(position);
+            position.knownUntilMs === undefined ? undefined : fileLastKnownMs(position);
           await this.#known.follow(tail.id, tail.content, {
             ...position,
             cursor,
@@ -289,10 +293,10 @@ export class FileSet {
     const newest = new Map(
       known
         .sort((a, b) => a.sequence - b.sequence)
-        .map((each) => [seriesNameOf(each.realPath), lastKnownMs(each)]),
+        .map((each) => [logFileSeriesName(each.realPath), fileLastKnownMs(each)]),
     );
     const missed = archives.filter(
-      ({ path, modifiedMs }) => modifiedMs > (newest.get(seriesNameOf(path)) ?? Infinity),
+      ({ path, modifiedMs }) => modifiedMs > (newest.get(logFileSeriesName(path)) ?? Infinity),
     );
     if (missed.length === 0) return;
     const globs = { ...this.#settings, paths: paths.map((path) => `${path}.gz`), exclude: [] };
@@ -328,9 +332,9 @@ export class FileSet {
     const latest = new Map<string, number>();
     for (const each of this.#known.positions())
       if (each.knownUntilMs !== undefined)
-        latest.set(each.path, Math.max(lastKnownMs(each), latest.get(each.path) ?? 0));
+        latest.set(each.path, Math.max(fileLastKnownMs(each), latest.get(each.path) ?? 0));
     const unknown = matches.filter(({ id }) => !this.#known.tails.has(id));
-    for (const file of unknown.sort((a, b) => rank(a) - rank(b) || oldestFirst(a, b))) {
+    for (const file of unknown.sort((a, b) => rank(a) - rank(b) || oldestFilesFirst(a, b))) {
       // Skip an empty rotated file. If logrotate's copytruncate split a line across two files, we
       // can rejoin it only if no other file is read between those two.
       if (this.#known.tails.has(file.id) || (file.size === 0 && rank(file) === 0)) continue;

@@ -3,12 +3,12 @@ import { sep } from 'node:path';
 import type { ClientLogger } from '@relevo/client';
 import { openFileContent } from './content.ts';
 import type { FileContent } from './content.ts';
-import { createdMs } from './listing.ts';
+import { fileCreatedMs } from './listing.ts';
 import type { ListedFile } from './listing.ts';
 import { hasTimestampInName } from './names.ts';
-import { readOffsetOf } from './position.ts';
+import { fileReadOffsetOf } from './position.ts';
 import type { FilePosition } from './position.ts';
-import { isInPlace } from './rotation.ts';
+import { isTrackedFileInPlace } from './rotation.ts';
 import type { TrackedFile } from './rotation.ts';
 import type { FileSourceSettings } from './settings.ts';
 import { FileTail } from './tail.ts';
@@ -74,7 +74,7 @@ export class KnownFiles {
       members.push({ position, id, content, status });
     }
     const logs = new Map<string, TrackedFile[]>();
-    for (const member of members.sort(bySequence)) {
+    for (const member of members.sort(byFileSequence)) {
       const { path } = member.position;
       if (member.content || !isHidden(member.position, unreadable))
         logs.set(path, [...(logs.get(path) ?? []), member]);
@@ -123,7 +123,7 @@ export class KnownFiles {
     await this.follow(file.id, content, {
       inode: file.inode,
       bornMs: file.bornMs,
-      createdMs: createdMs(file),
+      createdMs: fileCreatedMs(file),
       size,
       modifiedMs,
       sequence: ++this.#sequence,
@@ -142,8 +142,8 @@ export class KnownFiles {
       size,
       modifiedMs,
       knownUntilMs,
-      createdMs: createdMs(heir),
-      isCopy: isInPlace(member) || position.isCopy === true,
+      createdMs: fileCreatedMs(heir),
+      isCopy: isTrackedFileInPlace(member) || position.isCopy === true,
       cursor: cursor && cursor.offset > size ? { ...cursor, ...(await content.end()) } : cursor,
     });
   }
@@ -153,7 +153,7 @@ export class KnownFiles {
     const tail = new FileTail(id, content, position, this.#settings, deps);
     this.tails.set(id, tail);
     this.#changes[position.sequence] = position;
-    tail.unreadBytes = Math.max(0, (await content.state()).size - readOffsetOf(position));
+    tail.unreadBytes = Math.max(0, (await content.state()).size - fileReadOffsetOf(position));
     return tail;
   }
 
@@ -190,15 +190,17 @@ export class KnownFiles {
       else if (tail.isDrained && nowMs - tail.aliveAtMs > FORGET_MS) {
         // Check the size again, because the file may have grown since it was read.
         const { size } = await tail.content.state();
-        if (size === tail.unreadBytes + readOffsetOf(tail.position))
+        if (size === tail.unreadBytes + fileReadOffsetOf(tail.position))
           await this.drop(tail.position, tail);
       }
     }
   }
 }
 
-export const bySequence = (a: { position: FilePosition }, b: { position: FilePosition }): number =>
-  a.position.sequence - b.position.sequence;
+export const byFileSequence = (
+  a: { position: FilePosition },
+  b: { position: FilePosition },
+): number => a.position.sequence - b.position.sequence;
 
 /** Whether the position's file is in one of the `unreadable` paths, so that we cannot tell if it still exists. */
 const isHidden = ({ path, realPath }: FilePosition, unreadable: readonly string[]): boolean =>

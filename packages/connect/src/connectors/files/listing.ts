@@ -23,10 +23,10 @@ type OnError = (path: string, error: Error) => void;
 
 export const modifiedMsOf = ({ mtimeNs }: BigIntStats): number => Number(mtimeNs / 1000n) / 1000;
 export const fileIdOf = ({ dev, ino }: BigIntStats): string => `${dev}:${ino}`;
-export const createdMs = (file: ListedFile): number => file.bornMs || file.modifiedMs;
+export const fileCreatedMs = (file: ListedFile): number => file.bornMs || file.modifiedMs;
 
 /** Sorts files by age. Timestamps are coarse, so in a tie app.log.2 counts as older than app.log.1. */
-export const oldestFirst = (a: ListedFile, b: ListedFile): number =>
+export const oldestFilesFirst = (a: ListedFile, b: ListedFile): number =>
   a.modifiedMs - b.modifiedMs ||
   a.bornMs - b.bornMs ||
   b.path.localeCompare(a.path, 'en', { numeric: true });

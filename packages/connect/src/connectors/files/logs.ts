@@ -1,12 +1,12 @@
 /** Groups rotated files, such as app.log.1 and app.log.2.gz, under the log file that they came from (app.log). */
-import { oldestFirst } from './listing.ts';
+import { oldestFilesFirst } from './listing.ts';
 import type { ListedFile } from './listing.ts';
 import {
   COMPRESSED_SUFFIX,
   GZIP_SUFFIX,
   nameBeforeCompression,
   pathsBeforeRotation,
-  seriesNameOf,
+  logFileSeriesName,
 } from './names.ts';
 import type { RotationOrigin } from './names.ts';
 import type { FilePosition } from './position.ts';
@@ -14,7 +14,7 @@ import type { FilePosition } from './position.ts';
 export type NamedLogFile = ListedFile & Pick<RotationOrigin, 'form'>;
 
 /** Builds a lookup from a tailed file's `path` or `realPath` (symbolic links resolved) to its `path`. */
-export const logPaths = (positions: readonly FilePosition[]): Map<string, string> =>
+export const tailedLogPathLookup = (positions: readonly FilePosition[]): Map<string, string> =>
   new Map(
     positions.flatMap(({ path, realPath }) => [[realPath, path] as const, [path, path] as const]),
   );
@@ -24,7 +24,7 @@ export const logPaths = (positions: readonly FilePosition[]): Map<string, string
  * files moves a link such as current.log from app.1.log to app.2.log, and on. Returns the link's
  * path by the id of each file of that series that the globs do not match.
  */
-export function missedLinkTargets(
+export function missedSymlinkTargets(
   positions: readonly FilePosition[],
   matches: readonly ListedFile[],
   neighbours: readonly ListedFile[],
@@ -37,12 +37,12 @@ export function missedLinkTargets(
   const links = new Map<string, string>();
   for (const { path, realPath } of positions) {
     const target = targets.get(matched.get(path) ?? '') ?? realPath;
-    if (target !== realPath && seriesNameOf(target) === seriesNameOf(realPath))
-      links.set(seriesNameOf(target), path);
+    if (target !== realPath && logFileSeriesName(target) === logFileSeriesName(realPath))
+      links.set(logFileSeriesName(target), path);
   }
   const passed = new Map<string, string>();
   for (const { id, path } of links.size > 0 ? neighbours : []) {
-    const link = links.get(seriesNameOf(path));
+    const link = links.get(logFileSeriesName(path));
     if (link !== undefined && !matchedIds.has(id)) passed.set(id, link);
   }
   return passed;
@@ -57,7 +57,7 @@ export function groupByOriginalPath(
   const paths = new Set(files.map(({ path }) => path));
   const [rotated, strays] = [new Map<string, NamedLogFile[]>(), [] as ListedFile[]];
   for (const file of [...new Map(files.map((each) => [each.id, each])).values()].sort(
-    oldestFirst,
+    oldestFilesFirst,
   )) {
     const isBeingPacked =
       COMPRESSED_SUFFIX.test(file.path) && paths.has(nameBeforeCompression(file.path));

@@ -27,7 +27,7 @@ export const nameBeforeRotation = (path: string): string =>
 export const nameBeforeCompression = (path: string): string =>
   path.replace(COMPRESSED_SUFFIX, '').replace(TEMPORARY, '');
 /** What all files of a series have in common, such as app.9.log, app.10.log and app-2026-01-31.log.2.gz. */
-export const seriesNameOf = (path: string): string =>
+export const logFileSeriesName = (path: string): string =>
   nameBeforeCompression(path).replace(/[._-]?\d+(?=[^/\\]*$)/g, '');
 /** Whether the name has a time stamp that earlier releases did not take for a rotation. */
 export const hasTimestampInName = (path: string): boolean =>

@@ -1,6 +1,6 @@
 /** The read position that the file source commits for each file. Older releases did not store the optional fields. */
-import type { Checksum, ContentMark } from './content.ts';
-import type { ParserState } from './entry-parser.ts';
+import type { Checksum, FileContentMark } from './content.ts';
+import type { FileParserState } from './entry-parser.ts';
 
 export interface FilePosition {
   /** The file's path before any rotation. The files with the same `path` make up a log. */
@@ -27,7 +27,7 @@ export interface FilePosition {
 }
 
 /** How far a file has been read: the byte offset, and the parser's state, such as the CSV column names. */
-export interface ReadCursor extends Readonly<ParserState>, ContentMark {
+export interface ReadCursor extends Readonly<FileParserState>, FileContentMark {
   readonly encoding: string;
   readonly checksum?: Checksum | undefined;
   /** The beginning of an unfinished record, saved so that it can be joined with the bytes that follow `offset`. */
@@ -41,4 +41,4 @@ export interface ReadCursor extends Readonly<ParserState>, ContentMark {
   readonly firstSize?: number | undefined;
 }
 
-export const readOffsetOf = ({ cursor }: FilePosition): number => cursor?.offset ?? 0;
+export const fileReadOffsetOf = ({ cursor }: FilePosition): number => cursor?.offset ?? 0;

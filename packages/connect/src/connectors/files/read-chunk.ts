@@ -6,8 +6,8 @@ import { FileChunk, detectEncoding } from './chunk.ts';
 import { FINGERPRINT_BYTES, fingerprintOf } from './content.ts';
 import type { FileContent, FileState } from './content.ts';
 import { guessDelimiter, parseCsvRow } from './csv.ts';
-import { EntryParser, isWholeJson } from './entry-parser.ts';
-import type { FlushMode } from './entry-parser.ts';
+import { FileEntryParser, isWholeJson } from './entry-parser.ts';
+import type { FileTailFlushMode } from './entry-parser.ts';
 import type { ReadCursor, FilePosition } from './position.ts';
 import type { FileSourceSettings } from './settings.ts';
 
@@ -31,7 +31,7 @@ export async function readChunk(
   file: FileState,
   position: FilePosition,
   settings: FileSourceSettings,
-  { bytesMax, flush }: { bytesMax: number; flush: FlushMode },
+  { bytesMax, flush }: { bytesMax: number; flush: FileTailFlushMode },
 ): Promise<ChunkRead | undefined> {
   const { path, cursor: stored } = position;
   if (content.isPacked && stored?.offset === file.size && (!stored.carried || stored.cut))
@@ -41,7 +41,7 @@ export async function readChunk(
   if (stored && carriedOf(stored).length > 0 && !stored.cut && !cursor.carried) {
     // The file was truncated in mid-line, and then started afresh. Emit the partial line as it is.
     const chunk = new FileChunk(carriedOf(stored), stored.encoding);
-    const { records } = new EntryParser(chunk, { ...stored }, settings, key, 'line');
+    const { records } = new FileEntryParser(chunk, { ...stored }, settings, key, 'line');
     return { records, cursor: cursorAfterTruncation(stored), isLast: false, isDrained: false };
   }
   const { offset, checksum } = cursor;
@@ -54,7 +54,14 @@ export async function readChunk(
   const isLast = offset + fresh.length >= file.size;
   const [chunk, state] = [new FileChunk(all, cursor.encoding), { ...cursor }];
   const sent = cursor.cut === 'unended' ? carried.length / chunk.unitBytes : 0;
-  const entries = new EntryParser(chunk, state, settings, key, isLast ? flush : 'nothing', sent);
+  const entries = new FileEntryParser(
+    chunk,
+    state,
+    settings,
+    key,
+    isLast ? flush : 'nothing',
+    sent,
+  );
   if (entries.at <= sent && !isLast && fresh.length === settings.maxEntrySize) entries.refuseAll();
   const isDrained = isLast && (entries.at === chunk.units.length || entries.isAtHeader);
   if (entries.at <= sent) return { records: [], isLast, isDrained };

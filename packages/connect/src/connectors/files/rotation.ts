@@ -13,7 +13,7 @@ import type { FileContent } from './content.ts';
 import type { ListedFile } from './listing.ts';
 import { COMPRESSED_SUFFIX, GZIP_SUFFIX } from './names.ts';
 import type { RotationOrigin } from './names.ts';
-import { readOffsetOf } from './position.ts';
+import { fileReadOffsetOf } from './position.ts';
 import type { FilePosition } from './position.ts';
 import type { FileSourceSettings } from './settings.ts';
 
@@ -41,7 +41,7 @@ export interface LogFileGroup {
   readonly isResumed: boolean;
 }
 
-export interface Rotation {
+export interface LogFileRotation {
   readonly copies: ReadonlySet<RotatedFile>;
   readonly heirs: ReadonlyMap<TrackedFile, RotatedFile>;
   readonly missed: readonly RotatedFile[];
@@ -51,11 +51,14 @@ export interface Rotation {
 /** Opens a file. Resolves to undefined if it is unreadable or still being compressed. */
 type Open = (file: ListedFile) => Promise<FileContent | undefined>;
 
-export const isInPlace = ({ status }: TrackedFile): boolean =>
+export const isTrackedFileInPlace = ({ status }: TrackedFile): boolean =>
   status === 'current' || status === 'truncated';
 
-export const lastKnownMs = ({ knownUntilMs = 0, modifiedMs, createdMs }: FilePosition): number =>
-  Math.max(knownUntilMs, modifiedMs ?? createdMs);
+export const fileLastKnownMs = ({
+  knownUntilMs = 0,
+  modifiedMs,
+  createdMs,
+}: FilePosition): number => Math.max(knownUntilMs, modifiedMs ?? createdMs);
 
 export class RotationFinder {
   readonly #log: LogFileGroup;
@@ -71,9 +74,9 @@ export class RotationFinder {
     this.#open = open;
   }
 
-  async find(): Promise<Rotation> {
+  async find(): Promise<LogFileRotation> {
     const { members } = this.#log;
-    const newest = members.find(isInPlace) ?? members.at(-1);
+    const newest = members.find(isTrackedFileInPlace) ?? members.at(-1);
     for (const member of members) {
       const heir = await this.#continuationOf(member);
       if (heir !== undefined) this.#continuations.set(member, heir);
@@ -83,7 +86,7 @@ export class RotationFinder {
     const isByCopy =
       newest !== undefined &&
       this.#hasRotated(newest) &&
-      (isInPlace(newest) || newest.position.isCopy === true);
+      (isTrackedFileInPlace(newest) || newest.position.isCopy === true);
     // Loggers compress their older files, although an archive may have the later time.
     const missed = this.#missed.toSorted(
       (a, b) => Number(GZIP_SUFFIX.test(b.path)) - Number(GZIP_SUFFIX.test(a.path)),
@@ -94,7 +97,7 @@ export class RotationFinder {
   async #continuationOf(member: TrackedFile): Promise<RotatedFile | undefined> {
     const { position, status } = member;
     const { cursor, knownUntilMs, createdMs, modifiedMs = createdMs } = position;
-    const offset = readOffsetOf(position);
+    const offset = fileReadOffsetOf(position);
     // All files of a log may have the same header. So we can recognize this file by its content
     // only if we have read more than the header.
     const isDistinct = offset > 0 && (cursor?.lines ?? 0) > this.#settings.skipLines + 1;
@@ -106,18 +109,19 @@ export class RotationFinder {
     for (const file of this.#unmatchedFiles()) {
       // Whether `file`, going by its name and mtime, is the compressed form of our vanished file.
       const isSame =
-        !isInPlace(member) &&
+        !isTrackedFileInPlace(member) &&
         (file.form === 'same' ? file.modifiedMs >= modifiedMs : file.modifiedMs === modifiedMs);
       if (!isSame && file.modifiedMs <= (knownUntilMs ?? createdMs)) continue;
       // A file that was complete before ours was created holds earlier lines.
       if (offset === 0 && !isSame && Math.floor(file.modifiedMs) <= position.bornMs) continue;
       if (!isDistinct && !this.#isRotatedFromLog(file, member)) continue;
-      if (!isDistinct && !isInPlace(member) && file.modifiedMs < modifiedMs) continue;
+      if (!isDistinct && !isTrackedFileInPlace(member) && file.modifiedMs < modifiedMs) continue;
       const content = await this.#open(file);
       if (content === undefined) continue;
-      if ((offset === 0 || isInPlace(member)) && (await this.#isCopy(file, member))) continue;
+      if ((offset === 0 || isTrackedFileInPlace(member)) && (await this.#isCopy(file, member)))
+        continue;
       const { size, modifiedMs: writtenMs } = await content.state();
-      if (size === 0 && (offset > 0 || isInPlace(member))) continue;
+      if (size === 0 && (offset > 0 || isTrackedFileInPlace(member))) continue;
       if (status === 'finished' && size > ((await member.content?.state())?.size ?? size)) continue;
       if (size >= offset && (!cursor || (await content.has(cursor)))) return file;
       // With copytruncate, the copy can be shorter than what we have read: it lacks the lines that
@@ -148,7 +152,11 @@ export class RotationFinder {
       // A logger may write its next file while it compresses the last, so
       // an archive's time is only compared with those of archives.
       const isComparable = heir && (GZIP_SUFFIX.test(file.path) || !GZIP_SUFFIX.test(heir.path));
-      const sinceMs = Math.max(lastKnownMs(position), ownMs, isComparable ? heir.modifiedMs : 0);
+      const sinceMs = Math.max(
+        fileLastKnownMs(position),
+        ownMs,
+        isComparable ? heir.modifiedMs : 0,
+      );
       const isMissed =
         hasRotated && file.modifiedMs >= sinceMs && this.#isRotatedFromLog(file, newest);
       if (!isMissed && COMPRESSED_SUFFIX.test(file.path)) continue;
@@ -192,7 +200,7 @@ export class RotationFinder {
       ...this.#continuations.values(),
     ];
     if (file.form !== 'numbered' || own.some(({ form }) => form === 'numbered')) return true;
-    const hasVanished = !isInPlace(member) && member.status !== 'renamed';
+    const hasVanished = !isTrackedFileInPlace(member) && member.status !== 'renamed';
     return hasVanished && !member.position.missingSinceMs && COMPRESSED_SUFFIX.test(file.path);
   }
 
@@ -205,7 +213,7 @@ export class RotationFinder {
     if (!content.isPacked) {
       if (current === undefined || file.bornMs < current.bornMs) return false;
       const isCopy = (await (await this.#open(current))?.has(end)) === true;
-      if (isCopy && (seeker === undefined || isInPlace(seeker))) this.#copies.add(file);
+      if (isCopy && (seeker === undefined || isTrackedFileInPlace(seeker))) this.#copies.add(file);
       return isCopy;
     }
     if (end.offset === 0) return seeker === undefined && this.#hasEmptyOriginal();
@@ -248,15 +256,16 @@ export class RotationFinder {
     );
     if (archives.length === 0 || position.missingSinceMs !== undefined) return;
     const heir = this.#continuations.get(member);
-    const isUnread = readOffsetOf(position) === 0 && position.knownUntilMs !== undefined;
+    const isUnread = fileReadOffsetOf(position) === 0 && position.knownUntilMs !== undefined;
     let unread: RotatedFile[] = [];
     if (status === 'lost' || (isResumed && (status === 'truncated' || (isNewest && isUnread)))) {
-      const hasRest = !heir && status === 'lost' && readOffsetOf(position) < (position.size ?? 0);
+      const hasRest =
+        !heir && status === 'lost' && fileReadOffsetOf(position) < (position.size ?? 0);
       unread = archives.filter(
         ({ modifiedMs }) =>
-          modifiedMs > lastKnownMs(position) || (hasRest && modifiedMs === position.modifiedMs),
+          modifiedMs > fileLastKnownMs(position) || (hasRest && modifiedMs === position.modifiedMs),
       );
-    } else if (isNewest && content && !isInPlace(member)) {
+    } else if (isNewest && content && !isTrackedFileInPlace(member)) {
       // Find archives with lines that we cannot read. If our file was compressed and deleted, its
       // own archive (the oldest) does not count, because we still have the deleted file open.
       const { modifiedMs } = await content.state();

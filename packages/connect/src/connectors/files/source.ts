@@ -9,7 +9,7 @@ import type {
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { parseSettings } from '../../pipeline/settings.ts';
-import { namedTargets } from '../../targets/targets.ts';
+import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { FileSet } from './file-set.ts';
 import { FILE_SOURCE_SETTINGS } from './settings.ts';
@@ -42,7 +42,7 @@ export const create: ConnectorFactory<Source<FilePosition> & ConnectorWithTarget
   const settings = parseSettings(FILE_SOURCE_SETTINGS, given);
   return {
     host: settings.host,
-    targets: namedTargets('reads', 'path', settings.paths),
+    targets: namedPipelineTargets('reads', 'path', settings.paths),
     pollIntervalMs: PAUSE_MS_MAX,
     read: (positions, signal) => read(settings, context, positions, signal),
     async check() {

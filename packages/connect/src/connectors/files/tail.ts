@@ -2,9 +2,9 @@
 import { defined } from '@relevo/base/assert';
 import type { ClientLogger } from '@relevo/client';
 import type { SourceRecord } from '../../connector.ts';
-import type { FileContent, FileState, ContentMark } from './content.ts';
-import type { FlushMode } from './entry-parser.ts';
-import { readOffsetOf } from './position.ts';
+import type { FileContent, FileState, FileContentMark } from './content.ts';
+import type { FileTailFlushMode } from './entry-parser.ts';
+import { fileReadOffsetOf } from './position.ts';
 import type { FilePosition } from './position.ts';
 import { carryOverSplitLine, readChunk } from './read-chunk.ts';
 import type { FileSourceSettings } from './settings.ts';
@@ -29,7 +29,7 @@ interface Seen extends FileState {
   readonly hasGrown: boolean;
   quietMs: number;
   /** The `flush` mode of the last read, if it found no records. That read is not repeated until the file changes. */
-  fruitless?: FlushMode | undefined;
+  fruitless?: FileTailFlushMode | undefined;
   isCompared?: boolean;
   /** Whether the unterminated last line is held back because a writer has the file open. */
   isHeld?: boolean;
@@ -54,7 +54,7 @@ export class FileTail {
   /** When we began waiting for this rotated file's incomplete last record to be finished. */
   #heldSinceMs: number | undefined;
   #seen: Seen | undefined;
-  #pinned: ContentMark | undefined;
+  #pinned: FileContentMark | undefined;
   #nextComparisonMs = 0;
   /** Whether some process had this CSV file open for writing when we first saw the file grow. */
   #wasKeptOpen: boolean | undefined;
@@ -82,7 +82,9 @@ export class FileTail {
 
   /** Whether the file may have been truncated, so we must scan its folder for a rotated copy before reading on. */
   get needsListing(): boolean {
-    return this.isOverwritten || (readOffsetOf(this.position) === 0 && this.#pinned === undefined);
+    return (
+      this.isOverwritten || (fileReadOffsetOf(this.position) === 0 && this.#pinned === undefined)
+    );
   }
 
   /** Whether the file is deleted, fully read, and apparently no longer written to. */
@@ -94,7 +96,7 @@ export class FileTail {
 
   /** If reading has not begun yet, remembers a hash of the file's last bytes, to detect a later truncation. */
   async pinFingerprint(): Promise<void> {
-    if (readOffsetOf(this.position) === 0) this.#pinned = await this.content.end();
+    if (fileReadOffsetOf(this.position) === 0) this.#pinned = await this.content.end();
   }
 
   /** Stats the file. The next `read` goes no further than the size found here. */
@@ -117,7 +119,8 @@ export class FileTail {
     const isRotated = next !== undefined && this.isRenamed;
     const heir = this.position.isCopy && !next?.position.cursor ? next : undefined;
     if (!this.isRenamed) await this.#detectOverwrite(seen);
-    const isUnpinned = readOffsetOf(this.position) === 0 && !this.#pinned?.offset && seen.size > 0;
+    const isUnpinned =
+      fileReadOffsetOf(this.position) === 0 && !this.#pinned?.offset && seen.size > 0;
     if (this.isOverwritten || isUnpinned) {
       this.isDrained = false;
       return undefined;
@@ -131,11 +134,11 @@ export class FileTail {
     else this.content.release();
     if (this.isDrained) this.#heldSinceMs = undefined;
     else if (!records && next) this.#heldSinceMs ??= Date.now();
-    this.unreadBytes = Math.max(0, seen.size - readOffsetOf(this.position));
+    this.unreadBytes = Math.max(0, seen.size - fileReadOffsetOf(this.position));
     return records;
   }
 
-  async #readEntries(seen: Seen, flush: FlushMode): Promise<SourceRecord[] | undefined> {
+  async #readEntries(seen: Seen, flush: FileTailFlushMode): Promise<SourceRecord[] | undefined> {
     if (seen.fruitless === flush || seen.fruitless === 'line') return undefined;
     const { content, position } = this;
     const { maxEntrySize, format } = this.#settings;
@@ -144,7 +147,7 @@ export class FileTail {
       const read = await readChunk(content, seen, position, this.#settings, { bytesMax, flush });
       this.isDrained = false;
       if (read === undefined) this.isOverwritten = true;
-      if (readOffsetOf(position) === 0 && this.#pinned && !(await content.has(this.#pinned)))
+      if (fileReadOffsetOf(position) === 0 && this.#pinned && !(await content.has(this.#pinned)))
         this.#pinned = undefined;
       if (read === undefined || this.needsListing) return undefined;
       this.isDrained = read.isDrained;
@@ -225,6 +228,9 @@ export class FileTail {
   }
 
   #warn(text: string): void {
-    this.#deps.logger.warn(text, { path: this.position.path, offset: readOffsetOf(this.position) });
+    this.#deps.logger.warn(text, {
+      path: this.position.path,
+      offset: fileReadOffsetOf(this.position),
+    });
   }
 }

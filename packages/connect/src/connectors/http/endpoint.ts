@@ -4,7 +4,7 @@ import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { VERSION } from '@relevo/base/version';
 import type { CheckWarning } from '../../connector.ts';
-import { BUSY_STATUSES, FatalError, RefusedError } from '../../errors.ts';
+import { HTTP_BUSY_STATUSES, FatalError, RefusedError } from '../../errors.ts';
 import { closeIdleSockets } from '../keep-alive.ts';
 import type { TlsSettings } from '../tls.ts';
 
@@ -155,7 +155,7 @@ export class HttpEndpoint {
         ? 'redirects are not followed, so set "url" to the final address'
         : ADVICE.get(answer.status);
     if (advice !== undefined) return new FatalError(`${what}; ${advice}`);
-    if (BUSY_STATUSES.has(answer.status)) return new Error(what);
+    if (HTTP_BUSY_STATUSES.has(answer.status)) return new Error(what);
     if (answer.status >= 500 || TEMPORARY.has(answer.status)) return new RequestFailedError(what);
     return new RequestFailedError(
       `${what}; if that answer is final, add it to "deliveredStatuses" or "refusedStatuses"`,

@@ -3,13 +3,13 @@ import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink, SinkRecord } from '../../connector.ts';
 import {
-  attemptCount,
+  attemptCountSetting,
   parseSettings,
   countSetting,
   oneOrMore,
   timeoutSetting,
 } from '../../pipeline/settings.ts';
-import { namedTargets, urlWithoutLogin } from '../../targets/targets.ts';
+import { namedPipelineTargets, urlWithoutLogin } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { bufferOf, decode, jsonOf } from '../../values.ts';
 import { TLS_SETTINGS } from '../tls.ts';
@@ -52,7 +52,7 @@ const SETTINGS = z
       .default({}),
     batch: countSetting.optional(),
     timeout: timeoutSetting.default(30_000),
-    attempts: attemptCount.optional(),
+    attempts: attemptCountSetting.optional(),
     deliveredStatuses: STATUSES,
     refusedStatuses: STATUSES,
     tls: TLS_SETTINGS.optional(),
@@ -72,7 +72,7 @@ export const create: ConnectorFactory<Sink<SinkRecord> & ConnectorWithTargets> =
   const endpoint = new HttpEndpoint(settings);
   const attemptsByPartition = new Map<string, FailedRequestCounter>();
   return {
-    targets: namedTargets('writes', 'URL', [urlWithoutLogin(settings.url)]),
+    targets: namedPipelineTargets('writes', 'URL', [urlWithoutLogin(settings.url)]),
     batchRecords: batch ?? 1,
     convert: (record) => record,
     open({ topic, topicId, timelineAt, partition, signal }) {

@@ -13,7 +13,7 @@ type NumberType = 'Int' | 'Long' | 'Double' | 'Decimal';
  * The BSON types to which the numbers in an `_id` are normalized for partitioning. For example, `{
  * "1 small": "Long" }` means that an id's first number becomes a Long if it is a 32-bit integer.
  */
-export type NumberTypes = Readonly<Record<string, NumberType>>;
+export type BsonIdNumberTypes = Readonly<Record<string, NumberType>>;
 
 /** A compound `_id` can hold many numbers. A BSON type is remembered separately for only this many of them. */
 const PLACES_MAX = 16;
@@ -31,12 +31,12 @@ const TOKEN = new RegExp(
   'g',
 );
 
-export class CanonicalIds {
+export class CanonicalMongoIds {
   /** The BSON number types seen in ids so far. It is copied on change, so callers can tell when to commit it. */
-  numberTypes: NumberTypes;
+  numberTypes: BsonIdNumberTypes;
   readonly #collation: CollationOptions | undefined;
 
-  constructor(numberTypes: NumberTypes = {}, collation?: CollationOptions) {
+  constructor(numberTypes: BsonIdNumberTypes = {}, collation?: CollationOptions) {
     this.numberTypes = numberTypes;
     this.#collation = collation;
   }

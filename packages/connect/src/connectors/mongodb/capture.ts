@@ -10,22 +10,22 @@ import type { CollationOptions, Document, FindOptions } from 'mongodb';
 import type { SourceBatch, SourceRecord, SourceTopics } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { bufferOf } from '../../values.ts';
-import { CanonicalIds } from './canonical-ids.ts';
-import type { NumberTypes } from './canonical-ids.ts';
+import { CanonicalMongoIds } from './canonical-ids.ts';
+import type { BsonIdNumberTypes } from './canonical-ids.ts';
 import { ChangeStreamReader } from './change-reader.ts';
-import { serverErrorCode } from './connection.ts';
+import { mongoErrorCode } from './connection.ts';
 import type { MongoConnection } from './connection.ts';
 import {
-  RESET_ADVICE,
-  EnvelopeBuilder,
+  MONGO_RESET_ADVICE,
+  DebeziumEnvelopeBuilder,
   DEBEZIUM_OPS,
   changeTimeMs,
   collectionTopicName,
 } from './envelope.ts';
 import type { ChangeEvent, ResumeToken } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
-import { DUPLICATE_ID, ShardLookup } from './shard-lookup.ts';
-import { parseInOrder, toBson } from './to-bson.ts';
+import { DUPLICATE_SHARD_ID_MESSAGE, ShardLookup } from './shard-lookup.ts';
+import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
 /** The position in the change stream, stored under the name `STREAM`. */
 interface StreamPosition {
@@ -42,12 +42,12 @@ interface CopyPosition {
   /** The `_id` of the last document that was copied, as Extended JSON. */
   readonly id?: string | undefined;
   /** The BSON types to which numbers in ids are normalized for partitioning. Older releases did not store it. */
-  readonly numberTypes?: NumberTypes;
+  readonly numberTypes?: BsonIdNumberTypes;
 }
 
 interface Captured {
-  readonly envelopes: EnvelopeBuilder;
-  readonly ids: CanonicalIds;
+  readonly envelopes: DebeziumEnvelopeBuilder;
+  readonly ids: CanonicalMongoIds;
   position: CopyPosition;
 }
 
@@ -109,9 +109,9 @@ export class MongoCapture {
     try {
       yield* this.#follow(start);
     } catch (error) {
-      const why = CANNOT_RESUME.get(serverErrorCode(error));
+      const why = CANNOT_RESUME.get(mongoErrorCode(error));
       if (why === undefined) throw error;
-      throw new FatalError(`${why}; ${RESET_ADVICE}. MongoDB says: ${messageOf(error)}`);
+      throw new FatalError(`${why}; ${MONGO_RESET_ADVICE}. MongoDB says: ${messageOf(error)}`);
     }
   }
 
@@ -176,7 +176,8 @@ export class MongoCapture {
     for await (const document of this.#find(name, { ...order, session, readConcern: 'majority' })) {
       const copied = envelopes.copied(document);
       if (copied.id === from.id) continue;
-      if (copied.id === id) this.#settings.logger.warn(DUPLICATE_ID, { collection: name, id });
+      if (copied.id === id)
+        this.#settings.logger.warn(DUPLICATE_SHARD_ID_MESSAGE, { collection: name, id });
       id = copied.id;
       records.push(copied.record);
       bytes += copied.record.value?.length ?? 0;
@@ -197,7 +198,7 @@ export class MongoCapture {
     if (id === undefined) return {};
     const { mongodb } = this.#connection;
     try {
-      const min = { _id: toBson(mongodb, parseInOrder(id), true) };
+      const min = { _id: toBson(mongodb, parseJsonKeepingOrder(id), true) };
       const sent = new BsonReader(mongodb, bufferOf(mongodb.BSON.serialize(min))).document();
       return sent.id === id ? { min } : {};
     } catch {
@@ -333,10 +334,10 @@ export class MongoCapture {
     if (position.numberTypes === undefined && (await topics?.partitionCount(topic)) === 1)
       position = { ...position, numberTypes: {} };
     const collation = found.options?.['collation'] as CollationOptions | undefined;
-    const ids = new CanonicalIds(position.numberTypes, collation);
+    const ids = new CanonicalMongoIds(position.numberTypes, collation);
     const keepsPartitions = position.numberTypes === undefined;
     const settings = { ...this.#settings, collection: name, ids, keepsPartitions };
-    return { position, ids, envelopes: new EnvelopeBuilder(this.#connection, settings) };
+    return { position, ids, envelopes: new DebeziumEnvelopeBuilder(this.#connection, settings) };
   }
 }
 
@@ -345,5 +346,5 @@ const namesOf = ({ ns, to }: ChangeEvent): string[] =>
 
 const replaced = (name: string): FatalError =>
   new FatalError(
-    `the collection "${name}" was dropped, renamed or replaced; take it out of "collections", or ${RESET_ADVICE}`,
+    `the collection "${name}" was dropped, renamed or replaced; take it out of "collections", or ${MONGO_RESET_ADVICE}`,
   );

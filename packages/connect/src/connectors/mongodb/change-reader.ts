@@ -5,9 +5,9 @@
 import { Buffer } from 'node:buffer';
 import { deferred, onAbort } from '@relevo/client/internal';
 import type { AbstractCursor, ChangeStream, Document, MongoClient } from 'mongodb';
-import { RAW_AGGREGATION } from './connection.ts';
+import { RAW_BSON_AGGREGATE_OPTIONS } from './connection.ts';
 import type { MongoConnection, MongoDriver } from './connection.ts';
-import { CHANGE_PROJECTION, changeTimeMs } from './envelope.ts';
+import { CHANGE_STREAM_PROJECTION, changeTimeMs } from './envelope.ts';
 import type { ChangeEvent, ResumeToken } from './envelope.ts';
 
 interface Settings {
@@ -60,7 +60,7 @@ export class ChangeStreamReader {
     };
     this.#stream = this.#client
       .db(databaseName)
-      .watch([{ $match: { $or } }, { $project: CHANGE_PROJECTION }], options);
+      .watch([{ $match: { $or } }, { $project: CHANGE_STREAM_PROJECTION }], options);
     this.#cursor = isEarlierDriver ? innerCursor(connection.mongodb, this.#stream) : this.#stream;
   }
 
@@ -117,7 +117,7 @@ const restored = (token: ResumeToken): object =>
  */
 function innerCursor({ BSON }: MongoDriver, stream: Stream): Cursor {
   const cursor = Reflect.get(stream, 'cursor') as AbstractCursor<Buffer> & { options?: object };
-  if (cursor.options !== undefined) Object.assign(cursor.options, RAW_AGGREGATION);
+  if (cursor.options !== undefined) Object.assign(cursor.options, RAW_BSON_AGGREGATE_OPTIONS);
   return {
     bufferedCount: () => cursor.bufferedCount(),
     // Do not close a cursor that an error has killed: driver 5.0 would leave a rejection unhandled.

@@ -17,7 +17,7 @@ interface Settings {
   readonly tls?: TlsSettings | undefined;
 }
 
-export const CONNECTION_SETTINGS: {
+export const MONGO_CONNECTION_SETTINGS: {
   url: z.ZodString;
   database: z.ZodString;
   timeout: z.ZodDefault<z.ZodType<number>>;
@@ -36,13 +36,13 @@ export const collectionName: z.ZodType<string> = z
   .regex(/^(?!system\.)[^$]+$/, 'use the name of a collection, without "$" and "system."');
 
 /** Options that make an aggregation return raw BSON. Older drivers also need `documentsReturnedIn` for that. */
-export const RAW_AGGREGATION: object = { raw: true, documentsReturnedIn: 'firstBatch' };
+export const RAW_BSON_AGGREGATE_OPTIONS: object = { raw: true, documentsReturnedIn: 'firstBatch' };
 
 const UNAUTHORIZED = 13;
 const AUTHENTICATION_FAILED = 18;
 
 /** The server's error code, or 0. */
-export const serverErrorCode = (error: unknown): number =>
+export const mongoErrorCode = (error: unknown): number =>
   error instanceof Error && 'code' in error && typeof error.code === 'number' ? error.code : 0;
 
 export class MongoConnection {
@@ -109,11 +109,11 @@ export class MongoConnection {
   }
 
   readonly explain = (error: unknown): never => {
-    if (serverErrorCode(error) === AUTHENTICATION_FAILED)
+    if (mongoErrorCode(error) === AUTHENTICATION_FAILED)
       throw new FatalError(
         'MongoDB refuses the login; check the user, the password and authSource in "url"',
       );
-    if (serverErrorCode(error) !== UNAUTHORIZED) throw error;
+    if (mongoErrorCode(error) !== UNAUTHORIZED) throw error;
     // The server's message is left out, because it quotes the whole command.
     const grant = `db.grantRolesToUser("USER", [{ role: "${this.#role}", db: "${this.db.databaseName}" }])`;
     throw new FatalError(`"url" has no user with the rights that are needed; run: ${grant}`);

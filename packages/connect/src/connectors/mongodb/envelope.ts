@@ -4,7 +4,7 @@ import type { ClientLogger } from '@relevo/client';
 import type { Binary, Timestamp } from 'mongodb';
 import type { SourceRecord } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import type { CanonicalIds } from './canonical-ids.ts';
+import type { CanonicalMongoIds } from './canonical-ids.ts';
 import type { MongoConnection } from './connection.ts';
 import { BsonReader } from './from-bson.ts';
 
@@ -48,7 +48,7 @@ function ifItFits(path: string, ...others: string[]): object {
  * The change stream's `$project` stage. It puts an event's documents into one array, because we
  * need them as raw BSON, and the driver's `fieldsAsRaw` option only works for arrays.
  */
-export const CHANGE_PROJECTION: object = {
+export const CHANGE_STREAM_PROJECTION: object = {
   operationType: 1,
   ns: 1,
   to: 1,
@@ -83,16 +83,16 @@ interface Settings {
   /** The pipeline's name. */
   readonly name: string;
   readonly collection: string;
-  readonly ids: CanonicalIds;
+  readonly ids: CanonicalMongoIds;
   /** True if an older release began this topic. Ids are then hashed as they are, so no key changes its partition. */
   readonly keepsPartitions: boolean;
   readonly logger: ClientLogger;
 }
 
-export const RESET_ADVICE =
+export const MONGO_RESET_ADVICE =
   'begin anew with "relevo connect reset", and empty its topics and their targets. Before that, make sure that "url" and "database" are right';
 
-export class EnvelopeBuilder {
+export class DebeziumEnvelopeBuilder {
   readonly #read: (bytes: Buffer) => { json: string; id: string };
   readonly #topic: string;
   readonly #source: object;
@@ -157,7 +157,7 @@ export class EnvelopeBuilder {
       return [this.#record(id, envelope)];
     if (this.#settings.keepsPartitions)
       throw new FatalError(
-        `an _id in "${this.#settings.collection}" has changed from ${id} to ${newId}, so its records would be in two partitions; ${RESET_ADVICE}`,
+        `an _id in "${this.#settings.collection}" has changed from ${id} to ${newId}, so its records would be in two partitions; ${MONGO_RESET_ADVICE}`,
       );
     return [...this.#deletion(id, envelope), this.#record(newId, envelope)];
   }
@@ -177,7 +177,7 @@ export class EnvelopeBuilder {
     if (!keepsPartitions) return { ...record, partitionKey: JSON.stringify({ id: canonical }) };
     if (!this.#hasWarned)
       logger.warn(
-        `equal ids of different types or spellings can lose their order in this topic; to prevent that, ${RESET_ADVICE}`,
+        `equal ids of different types or spellings can lose their order in this topic; to prevent that, ${MONGO_RESET_ADVICE}`,
         { collection, id },
       );
     this.#hasWarned = true;

@@ -9,15 +9,15 @@
 import type { Buffer } from 'node:buffer';
 import type { ClientLogger } from '@relevo/client';
 import type { ClientSession, Document } from 'mongodb';
-import type { CanonicalIds } from './canonical-ids.ts';
-import { RAW_AGGREGATION } from './connection.ts';
+import type { CanonicalMongoIds } from './canonical-ids.ts';
+import { RAW_BSON_AGGREGATE_OPTIONS } from './connection.ts';
 import type { MongoConnection } from './connection.ts';
 import { DEBEZIUM_OPS } from './envelope.ts';
 import type { ChangeEvent } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
-import { parseInOrder, toBson } from './to-bson.ts';
+import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
-export const DUPLICATE_ID =
+export const DUPLICATE_SHARD_ID_MESSAGE =
   'two shards have a document with the same _id, and a target keeps only one; delete one, and insert it with another _id';
 
 export class ShardLookup {
@@ -34,7 +34,7 @@ export class ShardLookup {
   /** Returns the events whose document seems gone, but still exists on some shard. Also warns of duplicate ids. */
   async findMoved(
     events: readonly ChangeEvent[],
-    collections: ReadonlyMap<string, { ids: CanonicalIds }>,
+    collections: ReadonlyMap<string, { ids: CanonicalMongoIds }>,
   ): Promise<Set<ChangeEvent>> {
     const changes = events.filter(({ operationType }) => operationType in DEBEZIUM_OPS);
     const moved = new Set<ChangeEvent>();
@@ -54,7 +54,8 @@ export class ShardLookup {
       // Look for duplicate ids twice, since one query can see a migrating document on both shards.
       const suspects = await this.#idsOccurringAtLeast(collection, inserted, 2);
       const [twice] = await this.#idsOccurringAtLeast(collection, suspects, 2);
-      if (twice !== undefined) this.#logger.warn(DUPLICATE_ID, { collection, id: twice.id });
+      if (twice !== undefined)
+        this.#logger.warn(DUPLICATE_SHARD_ID_MESSAGE, { collection, id: twice.id });
     }
     return moved;
   }
@@ -80,7 +81,7 @@ export class ShardLookup {
     ];
     const found = this.#connection.db
       .collection(collection)
-      .aggregate<Buffer>(stages, { ...this.#options, ...RAW_AGGREGATION });
+      .aggregate<Buffer>(stages, { ...this.#options, ...RAW_BSON_AGGREGATE_OPTIONS });
     return (await found.toArray()).map((document) => ({ id: this.#idOf(document) }));
   }
 
@@ -89,6 +90,6 @@ export class ShardLookup {
   }
 
   #valueOf(id: string): unknown {
-    return toBson(this.#connection.mongodb, parseInOrder(id), true);
+    return toBson(this.#connection.mongodb, parseJsonKeepingOrder(id), true);
   }
 }

@@ -8,18 +8,18 @@ import { FatalError } from '../../errors.ts';
 import { parseSettings, booleanSetting } from '../../pipeline/settings.ts';
 import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
-import { databaseAddressOf, namedTargets } from '../../targets/targets.ts';
-import type { DatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
+import { databaseAddressOf, namedPipelineTargets } from '../../targets/targets.ts';
+import type { SinkDatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
 import {
-  CONNECTION_SETTINGS,
+  MONGO_CONNECTION_SETTINGS,
   MongoConnection,
-  serverErrorCode,
+  mongoErrorCode,
   collectionName,
 } from './connection.ts';
-import { parseInOrder } from './to-bson.ts';
+import { parseJsonKeepingOrder } from './to-bson.ts';
 import { OFFSETS_COLLECTION, CollectionWriter } from './writer.ts';
 import { documentWriteOf } from './writes.ts';
-import type { Row } from './writes.ts';
+import type { MongoSinkRow } from './writes.ts';
 
 export const TEMPLATE = `# Keeps the last value of each key in a MongoDB collection. Tombstones delete.
 name: orders-to-mongodb
@@ -36,7 +36,7 @@ sink:
 `;
 
 const SETTINGS = z.strictObject({
-  ...CONNECTION_SETTINGS,
+  ...MONGO_CONNECTION_SETTINGS,
   collection: collectionName.optional(),
   extendedJson: booleanSetting.default(false),
   onTruncate: ON_TRUNCATE_SETTING,
@@ -45,7 +45,10 @@ const SETTINGS = z.strictObject({
 
 const NAMESPACE_EXISTS = 48;
 
-export const create: ConnectorFactory<TableSink<Row> & ConnectorWithTargets> = (given, context) => {
+export const create: ConnectorFactory<TableSink<MongoSinkRow> & ConnectorWithTargets> = (
+  given,
+  context,
+) => {
   const { collection, extendedJson, onTruncate, conflictTimeout, ...settings } = parseSettings(
     SETTINGS,
     given,
@@ -53,7 +56,7 @@ export const create: ConnectorFactory<TableSink<Row> & ConnectorWithTargets> = (
   const connection = new MongoConnection(driver('mongodb', context), settings, 'readWrite');
   const { mongodb, client, db, explain } = connection;
   return {
-    targets: namedTargets('writes', 'collection', [collection ?? 'of each topic']),
+    targets: namedPipelineTargets('writes', 'collection', [collection ?? 'of each topic']),
     database: {
       address: `${databaseAddressOf(settings.url)} ${settings.database}`,
       inspect: (topics) =>
@@ -65,7 +68,7 @@ export const create: ConnectorFactory<TableSink<Row> & ConnectorWithTargets> = (
       hasTablePerTopic: collection === undefined,
     },
     convert(record) {
-      const change = changeOf(record, onTruncate, extendedJson ? parseInOrder : undefined);
+      const change = changeOf(record, onTruncate, extendedJson ? parseJsonKeepingOrder : undefined);
       return change.op === 't'
         ? change
         : { ...change, write: documentWriteOf(mongodb, change, extendedJson) };
@@ -96,7 +99,7 @@ async function open(
   await connection.requirePrimary();
   if (!(await exists(connection, target.collectionName)))
     await db.createCollection(target.collectionName).catch((error: unknown) => {
-      if (serverErrorCode(error) !== NAMESPACE_EXISTS) throw error;
+      if (mongoErrorCode(error) !== NAMESPACE_EXISTS) throw error;
     });
   const writer = new CollectionWriter(connection, target, pipeline, partition);
   await writer.claim().catch(async (error: unknown) => {
@@ -110,7 +113,7 @@ async function inspect(
   connection: MongoConnection,
   collections: readonly string[],
   pipeline: string,
-): Promise<DatabaseState> {
+): Promise<SinkDatabaseState> {
   const { db } = connection;
   await connection.connect();
   await connection.requirePrimary();

@@ -5,11 +5,11 @@ import type { ConnectorFactory, Source } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { parseSettings, booleanSetting, oneOrMore } from '../../pipeline/settings.ts';
-import { namedTargets } from '../../targets/targets.ts';
+import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { MongoCapture } from './capture.ts';
 import type { MongoPosition } from './capture.ts';
-import { CONNECTION_SETTINGS, MongoConnection, collectionName } from './connection.ts';
+import { MONGO_CONNECTION_SETTINGS, MongoConnection, collectionName } from './connection.ts';
 import { collectionTopicName } from './envelope.ts';
 
 export const TEMPLATE = `# Copies MongoDB collections, and then follows their changes.
@@ -25,7 +25,7 @@ source:
 `;
 
 const SETTINGS = z.strictObject({
-  ...CONNECTION_SETTINGS,
+  ...MONGO_CONNECTION_SETTINGS,
   collections: oneOrMore(collectionName),
   copy: booleanSetting.default(true),
   images: booleanSetting.default(false),
@@ -68,7 +68,7 @@ export const create: ConnectorFactory<Source<MongoPosition> & ConnectorWithTarge
     }
   }
   return {
-    targets: namedTargets('reads', 'collection', settings.collections),
+    targets: namedPipelineTargets('reads', 'collection', settings.collections),
     read: (positions, signal, topics) =>
       connected(signal, (capture) => capture.read(positions, topics)),
     check: (signal, positions) =>

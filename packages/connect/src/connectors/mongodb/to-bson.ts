@@ -11,14 +11,14 @@ const WRAPPER =
 
 const NUMERIC_NAME = /([{,]\s*")(?=\d+"\s*:)/g;
 const MARKED_NAME = /"\\u0000#(?=\d+":)/g;
-/** The prefix that `parseInOrder` gives numeric field names. No BSON name has a zero byte, so it cannot clash. */
+/** The prefix that `parseJsonKeepingOrder` gives numeric field names. No BSON name has a zero byte, so it cannot clash. */
 const MARK = '\0#';
 
 /**
  * Parses JSON and keeps the order of its fields. JavaScript would move a name such as "7" to the
  * front, so such names get a temporary prefix, which `toBson` removes.
  */
-export const parseInOrder = (text: string): unknown =>
+export const parseJsonKeepingOrder = (text: string): unknown =>
   parseJson(text.replace(NUMERIC_NAME, '$1\\u0000#'));
 
 const unmarked = (name: string): string => (name.startsWith(MARK) ? name.slice(MARK.length) : name);

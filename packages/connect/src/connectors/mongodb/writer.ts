@@ -10,16 +10,16 @@ import type { SinkPartition } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import type {
-  DeferredGroup,
-  DeferredStore,
+  DeferredKeyRecords,
+  DeferredRecordStore,
   PartitionOffsets,
-  StoredRecord,
+  StoredDeferredRecord,
   TableWriter,
 } from '../../table-sink.ts';
-import { serverErrorCode } from './connection.ts';
+import { mongoErrorCode } from './connection.ts';
 import type { MongoConnection } from './connection.ts';
 import { bulkOperationsOf } from './writes.ts';
-import type { Row, DocumentWrite } from './writes.ts';
+import type { MongoSinkRow, DocumentWrite } from './writes.ts';
 
 export const OFFSETS_COLLECTION = 'relevo_offsets';
 
@@ -58,11 +58,11 @@ interface StoredOffset {
 }
 
 /** A record that waits for a unique index conflict to clear. It is stored in the offsets collection. */
-interface DeferredDocument extends Pick<StoredRecord, 'bytes'> {
+interface DeferredDocument extends Pick<StoredDeferredRecord, 'bytes'> {
   readonly _id: { pipeline: string; topicId: string; deferred: string };
 }
 
-export class CollectionWriter implements TableWriter<Row> {
+export class CollectionWriter implements TableWriter<MongoSinkRow> {
   offset: number;
   readonly #connection: MongoConnection;
   readonly #target: Collection;
@@ -88,7 +88,7 @@ export class CollectionWriter implements TableWriter<Row> {
     this.offset = from.offset;
   }
 
-  readonly deferred: DeferredStore<Row> = {
+  readonly deferred: DeferredRecordStore<MongoSinkRow> = {
     chunkKeys: CHUNK_KEYS,
     ids: () =>
       this.#deferred
@@ -117,9 +117,9 @@ export class CollectionWriter implements TableWriter<Row> {
   }
 
   async write(
-    rows: readonly Row[],
+    rows: readonly MongoSinkRow[],
     nextOffset: number,
-    deferred: readonly StoredRecord[] = [],
+    deferred: readonly StoredDeferredRecord[] = [],
   ): Promise<void> {
     const session = this.#session;
     const documents = deferred.map(({ id, bytes }) => ({ _id: this.#deferredId(id), bytes }));
@@ -171,7 +171,7 @@ export class CollectionWriter implements TableWriter<Row> {
     try {
       while (!isEmpty) await this.#transact(this.offset, deleteSome);
     } catch (error) {
-      if (serverErrorCode(error) !== WRITE_CONFLICT) throw error;
+      if (mongoErrorCode(error) !== WRITE_CONFLICT) throw error;
       // Other partitions' writes keep aborting our transaction. Fence their writers by clearing the
       // session ids stored with their offsets. They then fail and back off, and we can retry.
       const others = { ...this.#all('partition'), _id: { $ne: this.#id } };
@@ -187,7 +187,7 @@ export class CollectionWriter implements TableWriter<Row> {
   }
 
   /** Gives rows the same identity if MongoDB finds their ids equal: 1 and 1.0, or "Ann" and "ann" by collation. */
-  async #identify(rows: readonly Row[]): Promise<(string | undefined)[]> {
+  async #identify(rows: readonly MongoSinkRow[]): Promise<(string | undefined)[]> {
     const filters = new Map(writesOf(rows).map(({ identity, filter }) => [identity, filter]));
     const identities = [...filters.keys()];
     const { collation } = await this.#target.options();
@@ -210,7 +210,7 @@ export class CollectionWriter implements TableWriter<Row> {
   }
 
   async #apply(
-    groups: readonly DeferredGroup<Row>[],
+    groups: readonly DeferredKeyRecords<MongoSinkRow>[],
     vacate: boolean,
   ): Promise<Map<number, unknown> | undefined> {
     const session = this.#session;
@@ -239,7 +239,7 @@ export class CollectionWriter implements TableWriter<Row> {
         return false;
       }
     }).catch((error: unknown) => {
-      if (serverErrorCode(error) !== WRITE_CONFLICT) throw error;
+      if (mongoErrorCode(error) !== WRITE_CONFLICT) throw error;
       return false;
     });
     return isCommitted || refused.size > 0 ? refused : undefined;
@@ -276,7 +276,7 @@ export class CollectionWriter implements TableWriter<Row> {
         this.offset = nextOffset;
         return true;
       } catch (error) {
-        if (serverErrorCode(error) !== WRITE_CONFLICT || conflicts === CONFLICTS_MAX)
+        if (mongoErrorCode(error) !== WRITE_CONFLICT || conflicts === CONFLICTS_MAX)
           this.#connection.explain(error);
       } finally {
         if (session.inTransaction()) await session.abortTransaction();
@@ -297,16 +297,16 @@ export class CollectionWriter implements TableWriter<Row> {
   }
 }
 
-const writesOf = (rows: readonly Row[]): DocumentWrite[] =>
+const writesOf = (rows: readonly MongoSinkRow[]): DocumentWrite[] =>
   rows.flatMap(({ write }) => write ?? []);
 
 function classified(error: unknown): unknown {
   if (TOO_LARGE.test(String(error)))
     return new RefusedError('it is larger than the 16 MiB that MongoDB takes');
-  if (serverErrorCode(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
+  if (mongoErrorCode(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
   // With a case-insensitive collation, a write for the `_id` "ann" fails if "Ann" is stored, since
   // `_id` is immutable. A later record may delete "Ann", so report a conflict, which is retried.
-  if (serverErrorCode(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
+  if (mongoErrorCode(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
     return new ConflictError(messageOf(error));
-  return REFUSALS.has(serverErrorCode(error)) ? new RefusedError(messageOf(error)) : error;
+  return REFUSALS.has(mongoErrorCode(error)) ? new RefusedError(messageOf(error)) : error;
 }

@@ -5,7 +5,7 @@ import type { SinkRecord } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import { bufferOf, decode, isObject, jsonOf } from '../../values.ts';
 import type { MongoDriver } from './connection.ts';
-import { parseInOrder, toBson } from './to-bson.ts';
+import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
 export interface DocumentWrite {
   /** The `_id` as text. Writes with the same identity are for the same document. */
@@ -17,7 +17,7 @@ export interface DocumentWrite {
   readonly fields: unknown;
 }
 
-export interface Row extends Change {
+export interface MongoSinkRow extends Change {
   /** The write for this change. A truncation has none. */
   readonly write?: DocumentWrite;
 }
@@ -78,7 +78,9 @@ function idOf(key: unknown, isExtended: boolean): unknown {
   const [only, second] = isObject(key) ? Object.entries(key) : [];
   if (only === undefined || second !== undefined || only[0].startsWith('$')) return key;
   const [name, value] = only;
-  return isExtended && name === 'id' && typeof value === 'string' ? parseInOrder(value) : value;
+  return isExtended && name === 'id' && typeof value === 'string'
+    ? parseJsonKeepingOrder(value)
+    : value;
 }
 
 /** Parses the record as a Debezium change event. To save time, returns undefined unless its bytes contain `text`. */

@@ -3,18 +3,18 @@ import { posix } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import type { DeliveredRange, SinkVerification } from '../../connector.ts';
 import { bufferOf } from '../../values.ts';
-import { originHash, parseFileName } from './names.ts';
-import type { FileName } from './names.ts';
+import { sinkFileOriginHash, parseSinkFileName } from './names.ts';
+import type { SinkFileNameParts } from './names.ts';
 import type { SpoolRow } from './spool.ts';
 import type { StoredFile } from './store.ts';
-import type { FileTarget } from './writer.ts';
+import type { FileSinkTarget } from './writer.ts';
 
-type Published = StoredFile & FileName;
+type Published = StoredFile & SinkFileNameParts;
 /** A file that this pipeline wrote. Its records from offset `timelineEnd` on were lost in a failover or restore. */
 type OwnFile = Published & { readonly timelineEnd: number };
 
-export async function verifyFiles(
-  target: FileTarget,
+export async function verifySinkFiles(
+  target: FileSinkTarget,
   verification: SinkVerification<SpoolRow>,
 ): Promise<void> {
   const { ranges, signal } = verification;
@@ -22,7 +22,7 @@ export async function verifyFiles(
     const files: Published[] = [];
     for await (const file of target.store.list(topic, signal)) {
       const name = posix.basename(file.path);
-      const parsed = parseFileName(name);
+      const parsed = parseSinkFileName(name);
       if (parsed && name.endsWith(`.${target.format.extension}`))
         files.push({ ...file, ...parsed });
       else if (!/^[._]/.test(name)) verification.differs('extra', `the file ${file.path}`);
@@ -30,7 +30,7 @@ export async function verifyFiles(
     for (const range of ranges.filter((each) => each.topic === topic)) {
       const { timelineEnds = new Map([[range.topicId, Infinity]]) } = range;
       const own = [...timelineEnds].flatMap(([id, timelineEnd]) => {
-        const origin = originHash(target.pipeline, id);
+        const origin = sinkFileOriginHash(target.pipeline, id);
         return files
           .filter((file) => file.origin === origin && file.partition === range.partition)
           .filter(
@@ -100,7 +100,7 @@ class FileLineReader {
   constructor(
     file: OwnFile,
     range: DeliveredRange,
-    { store, format }: FileTarget,
+    { store, format }: FileSinkTarget,
     verification: SinkVerification<SpoolRow>,
   ) {
     this.file = file;

@@ -3,20 +3,20 @@ import { Buffer } from 'node:buffer';
 import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
 import { bufferOf, textOf } from '../../values.ts';
-import type { Bytes } from './store.ts';
+import type { ByteChunkStream } from './store.ts';
 
 const READ_BYTES = 1024 * 1024;
 export const NEWLINE = 0x0a;
 
-export type ReadRange = (from: number, to: number) => Promise<Uint8Array>;
+export type ByteRangeReader = (from: number, to: number) => Promise<Uint8Array>;
 
 export interface FileFormat {
   readonly extension: string;
   /** Formats a record as one line, without the line ending. */
   line(record: SinkRecord): Uint8Array | string;
   /** Turns lines into the content of a file. Each chunk of `lines` holds whole lines. */
-  encode(lines: Bytes): Bytes;
-  decode(size: number, read: ReadRange): AsyncIterableIterator<Buffer>;
+  encode(lines: ByteChunkStream): ByteChunkStream;
+  decode(size: number, read: ByteRangeReader): AsyncIterableIterator<Buffer>;
   /** Finds the record's offset at the start of its line, if the format has it. */
   readonly offsetPattern?: RegExp;
 }

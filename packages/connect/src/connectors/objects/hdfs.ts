@@ -13,9 +13,9 @@ import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { parseSettings, durationSetting, oneOrMore } from '../../pipeline/settings.ts';
 import { decode } from '../../values.ts';
-import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
+import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
 import { coalesceChunks, withProgressTimeout } from './store.ts';
-import type { Bytes, Store, StoredFile } from './store.ts';
+import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
 
 const SETTINGS = z.strictObject({
   url: oneOrMore(
@@ -28,7 +28,7 @@ const SETTINGS = z.strictObject({
   user: z.string().min(1).optional(),
   delegationToken: z.string().min(1).optional(),
   timeout: durationSetting.default(60_000),
-  ...FILE_SETTINGS,
+  ...FILE_SINK_SETTINGS,
 });
 
 type Settings = z.infer<typeof SETTINGS>;
@@ -53,7 +53,7 @@ sink:
   url: \${HDFS_URL:-http://localhost:9870}
   path: /data/archive
   user: relevo
-${FILE_TEMPLATE}`;
+${FILE_SINK_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
   const settings = parseSettings(SETTINGS, given);
@@ -62,7 +62,7 @@ export const create: ConnectorFactory<Sink> = (given, context) => {
 
 class NotFoundError extends Error {}
 
-class HdfsStore implements Store {
+class HdfsStore implements SinkFileStore {
   readonly name: string;
   readonly #settings: Settings;
   /** The URLs of the name nodes, beginning with the one that answered last. */
@@ -76,7 +76,7 @@ class HdfsStore implements Store {
     this.#nameNodes = settings.url.map((url) => url.replace(/(\/webhdfs\/v1)?\/*$/, ''));
   }
 
-  async put(path: string, content: Bytes, signal: AbortSignal): Promise<void> {
+  async put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void> {
     const query = { op: 'CREATE', noredirect: 'true', createflag: 'create,sync_block' };
     const { Location } = parsed(LOCATION, await this.#ask('PUT', path, query, signal));
     // A data node sends "100 Continue" without being asked, which `fetch` takes for an error.

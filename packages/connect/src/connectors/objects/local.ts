@@ -9,10 +9,10 @@ import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { parseSettings } from '../../pipeline/settings.ts';
-import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
-import type { Bytes, Store, StoredFile } from './store.ts';
+import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
+import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
 
-const SETTINGS = z.strictObject({ path: z.string().min(1), ...FILE_SETTINGS });
+const SETTINGS = z.strictObject({ path: z.string().min(1), ...FILE_SINK_SETTINGS });
 
 export const TEMPLATE: string = `# Writes topics to files. Each record is in exactly one file.
 name: logs-to-files
@@ -21,7 +21,7 @@ sink:
   kind: files
   # From the folder of this file. All workers must see the same folder.
   path: archive
-${FILE_TEMPLATE}`;
+${FILE_SINK_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
   const settings = parseSettings(SETTINGS, given);
@@ -29,14 +29,14 @@ export const create: ConnectorFactory<Sink> = (given, context) => {
 };
 
 /** The file handles of Yarn's Plug'n'Play neither take streams nor sync, so this writes chunks, and syncs descriptors. */
-class LocalStore implements Store {
+class LocalStore implements SinkFileStore {
   readonly name: string;
 
   constructor(root: string) {
     this.name = root;
   }
 
-  put(path: string, content: Bytes, signal: AbortSignal): Promise<void> {
+  put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void> {
     return this.#create(path, (file) =>
       withFile(file, 'wx', async (handle) => {
         for await (const chunk of content) await handle.writeFile(chunk, { signal });

@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 
-export interface FileName {
+export interface SinkFileNameParts {
   readonly partition: number;
   readonly first: number;
   readonly last: number;
@@ -15,28 +15,31 @@ export interface FileName {
 }
 
 /** A hash for file names that tells pipelines apart, and a topic from an earlier one with the same name. */
-export const originHash = (pipeline: string, topicId: string): string =>
+export const sinkFileOriginHash = (pipeline: string, topicId: string): string =>
   createHash('sha256').update(`${pipeline} ${topicId}`).digest('hex').slice(0, 12);
 
-export const fileName = ({ partition, first, last, origin }: FileName, unique: string): string =>
+export const formatSinkFileName = (
+  { partition, first, last, origin }: SinkFileNameParts,
+  unique: string,
+): string =>
   [partition, ...[first, last].map((offset) => `${offset}`.padStart(12, '0')), origin, unique].join(
     '-',
   );
 
-export function parseFileName(name: string): FileName | undefined {
+export function parseSinkFileName(name: string): SinkFileNameParts | undefined {
   const [, partition, first, last, origin] = /^(\d+)-(\d+)-(\d+)-(\w+)-/.exec(name) ?? [];
   return origin
     ? { partition: Number(partition), first: Number(first), last: Number(last), origin }
     : undefined;
 }
 
-export const SEAL_PREFIX = 'sealed-';
+export const SINK_SEAL_FILE_PREFIX = 'sealed-';
 
 export const stagingFolder = (origin: string, partition: number): string =>
   `_staging/${origin}-${partition}`;
 
 /** Returns a file's name in the staging folder. `target` is its final path below the topic's folder. */
-export const stagedName = (checkpoint: string, target: string): string =>
+export const stagedSinkFileName = (checkpoint: string, target: string): string =>
   `${checkpoint}~${target.replaceAll('/', '~')}.tmp`;
 
 export function parseStagedName(name: string): {

@@ -8,9 +8,9 @@ import { FatalError, RefusedError } from '../../errors.ts';
 import { isToastPlaceholder } from '../../unavailable.ts';
 import { bufferOf, decode, isObject, jsonOf, textOf } from '../../values.ts';
 import { headersJson } from './formats.ts';
-import type { FileFormat, ReadRange } from './formats.ts';
+import type { FileFormat, ByteRangeReader } from './formats.ts';
 import { coalesceChunks } from './store.ts';
-import type { Bytes } from './store.ts';
+import type { ByteChunkStream } from './store.ts';
 
 /** The size of a row group, in bytes of spooled lines. It is built in memory, and blocks the event loop. */
 const ROW_GROUP_BYTES = 2 * 1024 * 1024;
@@ -108,7 +108,10 @@ function cellOf(object: unknown, name: string, type: ColumnType): Cell {
   return cell;
 }
 
-async function* write(columns: readonly SchemaElement[], lines: Bytes): AsyncIterable<Uint8Array> {
+async function* write(
+  columns: readonly SchemaElement[],
+  lines: ByteChunkStream,
+): AsyncIterable<Uint8Array> {
   const writer = new ByteWriter();
   const optional = columns.map((column): SchemaElement => ({
     ...column,
@@ -141,7 +144,7 @@ async function* write(columns: readonly SchemaElement[], lines: Bytes): AsyncIte
 async function* linesOf(
   columns: readonly SchemaElement[],
   size: number,
-  read: ReadRange,
+  read: ByteRangeReader,
 ): AsyncIterableIterator<Buffer> {
   const file = {
     byteLength: size,

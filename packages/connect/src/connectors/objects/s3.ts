@@ -10,9 +10,9 @@ import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { parseSettings, durationSetting, booleanSetting } from '../../pipeline/settings.ts';
 import { closeIdleSockets } from '../keep-alive.ts';
-import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
+import { FILE_SINK_SETTINGS, FILE_SINK_TEMPLATE, fileSink } from './sink.ts';
 import { withProgressTimeout } from './store.ts';
-import type { Bytes, Store, StoredFile } from './store.ts';
+import type { ByteChunkStream, SinkFileStore, StoredFile } from './store.ts';
 
 /** The AWS SDK's own defaults. */
 const AGENT = { keepAlive: true, maxSockets: 50 };
@@ -40,7 +40,7 @@ const SETTINGS = z
     encryption: z.enum(['AES256', 'aws:kms', 'aws:kms:dsse']).optional(),
     kmsKeyId: z.string().min(1).optional(),
     timeout: durationSetting.default(60_000),
-    ...FILE_SETTINGS,
+    ...FILE_SINK_SETTINGS,
   })
   .refine(
     (given) => !given.accessKeyId === !given.secretAccessKey,
@@ -68,7 +68,7 @@ sink:
   secretAccessKey: \${AWS_SECRET_ACCESS_KEY}
   sessionToken: \${AWS_SESSION_TOKEN:-}
   # encryption: aws:kms # if the bucket's policy asks for it
-${FILE_TEMPLATE}`;
+${FILE_SINK_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
   const settings = parseSettings(SETTINGS, given);
@@ -96,7 +96,7 @@ export const create: ConnectorFactory<Sink> = (given, context) => {
   return fileSink(new S3Store(client, Object.values(agents), settings), settings, context);
 };
 
-class S3Store implements Store {
+class S3Store implements SinkFileStore {
   readonly name: string;
   readonly #s3: S3;
   readonly #agents: readonly http.Agent[];
@@ -112,7 +112,7 @@ class S3Store implements Store {
     this.name = `s3://${settings.bucket}/${this.#prefix}`;
   }
 
-  async put(path: string, content: Bytes, signal: AbortSignal): Promise<void> {
+  async put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void> {
     const [s3, object, created] = [this.#s3, this.#object(path), this.#newObject(path)];
     const Parts: CompletedPart[] = [];
     let UploadId: string | undefined;
@@ -264,7 +264,7 @@ const isMissingKey = (error: unknown): boolean =>
   error instanceof Error && error.name === 'NoSuchKey';
 
 /** Splits the content into parts of `PART_BYTES` and a remainder. Cloudflare R2 requires equal part sizes. */
-async function* partsOf(content: Bytes): AsyncIterable<Buffer> {
+async function* partsOf(content: ByteChunkStream): AsyncIterable<Buffer> {
   let part = Buffer.allocUnsafe(PART_BYTES);
   let filled = 0;
   for await (let piece of content) {

@@ -3,17 +3,17 @@ import { z } from 'zod';
 import type { ConnectorContext, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { durationSetting, sizeSetting } from '../../pipeline/settings.ts';
-import { namedTargets } from '../../targets/targets.ts';
+import { namedPipelineTargets } from '../../targets/targets.ts';
 import type { ConnectorWithTargets } from '../../targets/targets.ts';
-import { verifyFiles } from './comparison.ts';
+import { verifySinkFiles } from './comparison.ts';
 import { JSON_LINES_FORMAT, LINES_FORMAT, memoizeLast } from './formats.ts';
 import type { FileFormat } from './formats.ts';
 import type { ColumnType } from './parquet.ts';
 import { SpoolFile } from './spool.ts';
 import type { SpoolRow } from './spool.ts';
-import type { Store } from './store.ts';
-import { FileWriter } from './writer.ts';
-import type { FileTarget } from './writer.ts';
+import type { SinkFileStore } from './store.ts';
+import { FileSinkWriter } from './writer.ts';
+import type { FileSinkTarget } from './writer.ts';
 
 /** Records per batch. Larger batches outlive V8's minor garbage collections, which makes the heap grow. */
 const BATCH_RECORDS = 250;
@@ -31,25 +31,28 @@ interface Settings {
   readonly maxAge: number;
 }
 
-export const FILE_SETTINGS: { [Name in keyof Required<Settings>]: z.ZodType<Settings[Name]> } = {
-  format: z.enum(['jsonl', 'parquet', 'lines']).default('jsonl'),
-  columns: z.record(z.string().min(1), z.enum(['string', 'int64', 'double', 'boolean'])).optional(),
-  folders: z
-    .string()
-    .max(120)
-    .refine(
-      (text) => text === '' || text.split('/').every((part) => FOLDER.test(part)),
-      `use names of letters, digits, "=", "-", "_" and ${TIME_FIELDS.join(', ')}, with "/" between them`,
-    )
-    .default('date={year}-{month}-{day}'),
-  maxSize: sizeSetting
-    .refine((bytes) => bytes <= FILE_BYTES_MAX, 'use at most 4GiB')
-    .default(64 * 1024 * 1024),
-  maxAge: durationSetting.default(60_000),
-};
+export const FILE_SINK_SETTINGS: { [Name in keyof Required<Settings>]: z.ZodType<Settings[Name]> } =
+  {
+    format: z.enum(['jsonl', 'parquet', 'lines']).default('jsonl'),
+    columns: z
+      .record(z.string().min(1), z.enum(['string', 'int64', 'double', 'boolean']))
+      .optional(),
+    folders: z
+      .string()
+      .max(120)
+      .refine(
+        (text) => text === '' || text.split('/').every((part) => FOLDER.test(part)),
+        `use names of letters, digits, "=", "-", "_" and ${TIME_FIELDS.join(', ')}, with "/" between them`,
+      )
+      .default('date={year}-{month}-{day}'),
+    maxSize: sizeSetting
+      .refine((bytes) => bytes <= FILE_BYTES_MAX, 'use at most 4GiB')
+      .default(64 * 1024 * 1024),
+    maxAge: durationSetting.default(60_000),
+  };
 
 /** The settings that the pipeline templates for S3, HDFS and local folders share. */
-export const FILE_TEMPLATE = `  format: jsonl # or parquet, or lines for the bare values
+export const FILE_SINK_TEMPLATE = `  format: jsonl # or parquet, or lines for the bare values
   # By the time of each record, in UTC. There are also {hour} and {minute}.
   folders: 'date={year}-{month}-{day}'
   # A file appears when it has this size or this age, or when the worker stops.
@@ -58,13 +61,13 @@ export const FILE_TEMPLATE = `  format: jsonl # or parquet, or lines for the bar
 `;
 
 export async function fileSink(
-  store: Store,
+  store: SinkFileStore,
   settings: Settings,
   { name }: ConnectorContext,
 ): Promise<Sink<SpoolRow> & ConnectorWithTargets> {
   const { folders, maxSize, maxAge } = settings;
   const format = await formatOf(settings);
-  const target: FileTarget = {
+  const target: FileSinkTarget = {
     pipeline: name,
     store,
     format,
@@ -77,7 +80,7 @@ export async function fileSink(
     return folders.replace(/\{\w+\}/g, (field) => parts?.[TIME_FIELDS.indexOf(field)] ?? '');
   });
   return {
-    targets: namedTargets('writes', 'path', [store.name]),
+    targets: namedPipelineTargets('writes', 'path', [store.name]),
     // A file's size is only checked between batches, so a small `maxSize` needs small batches.
     batchRecords: Math.min(BATCH_RECORDS, Math.ceil(maxSize / 1024)),
     convert: (record) => ({
@@ -86,12 +89,12 @@ export async function fileSink(
       line: format.line(record),
     }),
     async open(partition) {
-      const writer = new FileWriter(target, partition);
+      const writer = new FileSinkWriter(target, partition);
       await writer.publish(partition.checkpoint);
       return writer;
     },
     check: (signal) => check(store, signal),
-    verify: (verification) => verifyFiles(target, verification),
+    verify: (verification) => verifySinkFiles(target, verification),
     close: async () => store.close?.(),
   };
 }
@@ -102,13 +105,13 @@ async function formatOf({ format, columns }: Settings): Promise<FileFormat> {
   return format === 'lines' ? LINES_FORMAT : JSON_LINES_FORMAT;
 }
 
-async function check(store: Store, signal: AbortSignal): Promise<string[]> {
+async function check(store: SinkFileStore, signal: AbortSignal): Promise<string[]> {
   new SpoolFile().close();
   await store.check(signal);
   return [`can write to ${store.name}`];
 }
 
-function limiter(count: number): FileTarget['inTurn'] {
+function limiter(count: number): FileSinkTarget['inTurn'] {
   const lanes = Array.from({ length: count }, () => Promise.resolve());
   return (work) => {
     const done = Promise.resolve(lanes.shift()).then(work);

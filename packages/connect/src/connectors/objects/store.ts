@@ -3,17 +3,17 @@ import { Buffer } from 'node:buffer';
 import { onAbort } from '@relevo/client/internal';
 
 /** A stream of byte chunks. A chunk is valid only until the next one is requested. */
-export type Bytes = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+export type ByteChunkStream = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 export interface StoredFile {
   readonly path: string;
   readonly size: number;
 }
 
-export interface Store {
+export interface SinkFileStore {
   readonly name: string;
   /** Creates a file and its folders. It is durable when this resolves. */
-  put(path: string, content: Bytes, signal: AbortSignal): Promise<void>;
+  put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void>;
   /** Moves a file; `to` appears atomically. If `from` is gone, another worker has moved it, and nothing happens. */
   move(from: string, to: string, signal: AbortSignal): Promise<void>;
   /** Deletes a file if it exists. */
@@ -27,7 +27,10 @@ export interface Store {
 }
 
 /** Copies the chunks into new buffers of at least `bytesMin` bytes each. Only the last buffer may be smaller. */
-export async function* coalesceChunks(content: Bytes, bytesMin: number): AsyncIterable<Buffer> {
+export async function* coalesceChunks(
+  content: ByteChunkStream,
+  bytesMin: number,
+): AsyncIterable<Buffer> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;
   for await (const piece of content) {

@@ -13,21 +13,21 @@ import { posix } from 'node:path';
 import type { SinkPartition, SinkWriter } from '../../connector.ts';
 import type { FileFormat } from './formats.ts';
 import {
-  SEAL_PREFIX,
-  fileName,
-  originHash,
-  parseFileName,
+  SINK_SEAL_FILE_PREFIX,
+  formatSinkFileName,
+  sinkFileOriginHash,
+  parseSinkFileName,
   parseStagedName,
-  stagedName,
+  stagedSinkFileName,
   stagingFolder,
 } from './names.ts';
 import { SpoolFile } from './spool.ts';
 import type { SpoolRow } from './spool.ts';
-import type { Store } from './store.ts';
+import type { SinkFileStore } from './store.ts';
 
-export interface FileTarget {
+export interface FileSinkTarget {
   readonly pipeline: string;
-  readonly store: Store;
+  readonly store: SinkFileStore;
   readonly format: FileFormat;
   readonly maxSize: number;
   readonly maxAge: number;
@@ -35,10 +35,10 @@ export interface FileTarget {
   readonly inTurn: (upload: () => Promise<void>) => Promise<void>;
 }
 
-export class FileWriter implements SinkWriter<SpoolRow> {
+export class FileSinkWriter implements SinkWriter<SpoolRow> {
   /** Set only if this writer was fenced after a failover or restore. It is then a marker, not a real offset. */
   offset: number | undefined;
-  readonly #target: FileTarget;
+  readonly #target: FileSinkTarget;
   readonly #partition: SinkPartition;
   readonly #origin: string;
   readonly #staging: string;
@@ -46,10 +46,10 @@ export class FileWriter implements SinkWriter<SpoolRow> {
   #nextOffset: number;
   #pending: { readonly spool: SpoolFile; readonly dueMs: number } | undefined;
 
-  constructor(target: FileTarget, partition: SinkPartition) {
+  constructor(target: FileSinkTarget, partition: SinkPartition) {
     this.#target = target;
     this.#partition = partition;
-    this.#origin = originHash(target.pipeline, partition.topicId);
+    this.#origin = sinkFileOriginHash(target.pipeline, partition.topicId);
     this.#staging = stagingFolder(this.#origin, partition.partition);
     this.#committedOffset = this.#nextOffset = partition.offset;
   }
@@ -76,8 +76,8 @@ export class FileWriter implements SinkWriter<SpoolRow> {
     const staged: string[] = [];
     try {
       for (const [folder, { first, last }] of spool.folders) {
-        const name = `${fileName({ partition, first, last, origin: this.#origin }, unique)}.${format.extension}`;
-        const path = `${this.#staging}/${stagedName(id, posix.join(folder, name))}`;
+        const name = `${formatSinkFileName({ partition, first, last, origin: this.#origin }, unique)}.${format.extension}`;
+        const path = `${this.#staging}/${stagedSinkFileName(id, posix.join(folder, name))}`;
         staged.push(path);
         await inTurn(() => store.put(path, format.encode(spool.read(folder)), signal));
       }
@@ -100,8 +100,8 @@ export class FileWriter implements SinkWriter<SpoolRow> {
     const { store } = this.#target;
     const { topic, signal } = this.#partition;
     const names = await this.#staged();
-    const seal = names.find((name) => name.startsWith(SEAL_PREFIX));
-    if (seal !== undefined) this.offset = parseInt(seal.slice(SEAL_PREFIX.length));
+    const seal = names.find((name) => name.startsWith(SINK_SEAL_FILE_PREFIX));
+    if (seal !== undefined) this.offset = parseInt(seal.slice(SINK_SEAL_FILE_PREFIX.length));
     // Leave the staged files alone if another cluster has taken over, or nothing is committed yet.
     if (seal !== undefined || committed === '') return;
     for (const name of names) {
@@ -120,7 +120,7 @@ export class FileWriter implements SinkWriter<SpoolRow> {
     const { topic, partition, offset, signal } = this.#partition;
     let newest = { last: offset - 1, path: '' };
     for await (const { path } of this.#target.store.list(topic, signal)) {
-      const file = parseFileName(posix.basename(path));
+      const file = parseSinkFileName(posix.basename(path));
       if (file?.origin === this.#origin && file.partition === partition && file.last > newest.last)
         newest = { last: file.last, path };
     }
@@ -134,7 +134,7 @@ export class FileWriter implements SinkWriter<SpoolRow> {
 
   async seal(mark: number): Promise<void> {
     const [{ store }, { signal }] = [this.#target, this.#partition];
-    const seal = `${SEAL_PREFIX}${mark}`;
+    const seal = `${SINK_SEAL_FILE_PREFIX}${mark}`;
     await store.put(`${this.#staging}/${seal}`, [Buffer.from('\n')], signal);
     for (const name of await this.#staged())
       if (name !== seal) await store.remove(`${this.#staging}/${name}`, signal);

@@ -19,25 +19,30 @@ import { copyTable, estimateRows, lockTableForCopy } from './copy.ts';
 import { tableTopicName } from './envelope.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
 import { DdlMonitor } from './ddl-monitor.ts';
-import { decodeMessage, lsnText, parseLsn, standbyStatusUpdate } from './pgoutput.ts';
+import { decodePgoutputMessage, lsnText, parseLsn, standbyStatusUpdate } from './pgoutput.ts';
 import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
-import type { PostgresPosition, PositionTracker } from './positions.ts';
+import type { PostgresPosition, PostgresPositionTracker } from './positions.ts';
 import { publicationEntries, ensurePublication } from './publication.ts';
 import type { TableSelection } from './selection.ts';
 import { terminateOtherSessions, quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 import { readTableShapes } from './shape.ts';
 import { requireOwnSlot } from './slot-owner.ts';
-import { RESET_ADVICE, beginSnapshot, describeSlot, requireChangesFrom } from './slot.ts';
+import {
+  POSTGRES_RESET_ADVICE,
+  beginPostgresSnapshot,
+  describeSlot,
+  requireSlotCoversLsn,
+} from './slot.ts';
 
 /** The interval of status updates to PostgreSQL, and of position updates while no records arrive. */
-export const STATUS_INTERVAL_MS = 500;
+export const STANDBY_STATUS_INTERVAL_MS = 500;
 /** How often the source inspects the catalog and looks up the end of the WAL. */
 const INSPECT_INTERVAL_MS = 2_000;
 
 type Batch = SourceBatch<PostgresPosition>;
 
-export interface CaptureOptions extends TableSelection {
+export interface PostgresCaptureOptions extends TableSelection {
   readonly slot: string;
   readonly pipeline: string;
   readonly timeout: number;
@@ -51,17 +56,17 @@ export interface CaptureDeps {
    */
   readonly snapshot: PostgresSession;
   readonly replication: PostgresSession;
-  readonly positions: PositionTracker;
+  readonly positions: PostgresPositionTracker;
   readonly topics: SourceTopics | undefined;
   readonly logger: ClientLogger;
   readonly signal: AbortSignal;
 }
 
 export class PostgresCapture {
-  readonly #options: CaptureOptions;
+  readonly #options: PostgresCaptureOptions;
   readonly #deps: CaptureDeps;
 
-  constructor(options: CaptureOptions, deps: CaptureDeps) {
+  constructor(options: PostgresCaptureOptions, deps: CaptureDeps) {
     this.#options = options;
     this.#deps = deps;
   }
@@ -81,7 +86,7 @@ export class PostgresCapture {
     await terminateOtherSessions(session, name);
     const slot = await describeSlot(session, name);
     const { lsn } = positions.get(WAL_POSITION_KEY);
-    if (lsn !== NO_LSN) requireChangesFrom(lsn, name, slot);
+    if (lsn !== NO_LSN) requireSlotCoversLsn(lsn, name, slot);
     else if (slot?.confirmed) positions.update(WAL_POSITION_KEY, { lsn: slot.confirmed });
     await this.#requirePublished();
     positions.update(WAL_POSITION_KEY, { slot: own });
@@ -147,7 +152,7 @@ export class PostgresCapture {
     const isNew = positions.get(WAL_POSITION_KEY).lsn === NO_LSN;
     const entries = await publicationEntries(session, slot);
     await this.#configure(snapshot);
-    const lsn = await beginSnapshot(snapshot, isNew ? slot : undefined);
+    const lsn = await beginPostgresSnapshot(snapshot, isNew ? slot : undefined);
     for (const table of copy ? tables : []) await lockTableForCopy(snapshot, table);
     const shapes = await readTableShapes(snapshot, tables);
     if (isNew) positions.update(WAL_POSITION_KEY, { lsn });
@@ -201,11 +206,11 @@ export class PostgresCapture {
     const command = `START_REPLICATION SLOT ${quoteIdentifier(slot)} LOGICAL ${start} (proto_version '1', publication_names '${slot}', messages 'true')`;
     const reporting = setInterval(
       () => replication.send(standbyStatusUpdate(confirmed)),
-      STATUS_INTERVAL_MS,
+      STANDBY_STATUS_INTERVAL_MS,
     );
     let [yieldedMs, inspectedMs, logEnd] = [-Infinity, -Infinity, 0n];
     try {
-      for await (const messages of replication.stream(command, decodeMessage)) {
+      for await (const messages of replication.stream(command, decodePgoutputMessage)) {
         const nowMs = performance.now();
         if (nowMs - inspectedMs >= INSPECT_INTERVAL_MS) {
           await this.#requirePublished();
@@ -217,7 +222,7 @@ export class PostgresCapture {
         for await (const records of reader.read(messages)) {
           const { lsn, count } = reader;
           await inspector.onLsnReached(lsn);
-          const isDue = inspector.needsRestart || nowMs - yieldedMs >= STATUS_INTERVAL_MS;
+          const isDue = inspector.needsRestart || nowMs - yieldedMs >= STANDBY_STATUS_INTERVAL_MS;
           if (records.length === 0 && !isDue) continue;
           yieldedMs = nowMs;
           const text = lsnText(lsn);
@@ -254,7 +259,7 @@ export class PostgresCapture {
     for (const [name, { entry }] of this.#deps.positions.all)
       if (entry !== entries?.get(name))
         throw new FatalError(
-          `the table ${name} was dropped, renamed or taken out of the publication ${slot}, so its changes may be lost. To go on without it, remove it from the settings. ${RESET_ADVICE}`,
+          `the table ${name} was dropped, renamed or taken out of the publication ${slot}, so its changes may be lost. To go on without it, remove it from the settings. ${POSTGRES_RESET_ADVICE}`,
         );
   }
 
@@ -268,7 +273,7 @@ export class PostgresCapture {
       if (keyNormalizersOf(table).size === 0) continue;
       if ((await topics?.partitionCount(tableTopicName(pipeline, table))) === 1) continue;
       logger.warn(
-        `equal keys with different spellings may go to different partitions, until a new copy. ${RESET_ADVICE}`,
+        `equal keys with different spellings may go to different partitions, until a new copy. ${POSTGRES_RESET_ADVICE}`,
         { table: table.sql },
       );
       scattered.add(table);

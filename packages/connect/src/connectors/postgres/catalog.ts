@@ -3,13 +3,13 @@ import { FatalError } from '../../errors.ts';
 import type { PostgresSession } from './session.ts';
 
 /** The type of a value. A domain is resolved to its base type. */
-export interface ValueType {
+export interface PostgresValueType {
   /** The name of the type or, for an array, of its element type. */
   readonly typeName: string;
   readonly isArray: boolean;
 }
 
-export interface Column extends ValueType {
+export interface Column extends PostgresValueType {
   readonly name: string;
   readonly attnum: number;
   readonly type: string;
@@ -113,7 +113,7 @@ export async function describeTable(session: PostgresSession, name: string): Pro
 export const describeColumns = (
   session: PostgresSession,
   columns: readonly { readonly name: string; readonly typeOid: number }[],
-): Promise<(ValueType & { name: string })[]> =>
+): Promise<(PostgresValueType & { name: string })[]> =>
   session.query(
     `SELECT name, resolved.* FROM unnest($1::text[], $2::oid[]) WITH ORDINALITY given(name, id, n), ${resolveTypeSql('id')} ORDER BY n`,
     columns.map(({ name }) => name),

@@ -11,7 +11,7 @@ import { defined } from '@relevo/base/assert';
 import type { SourceRecord } from '../../connector.ts';
 import { describeColumns } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { BATCH_RECORDS } from './copy.ts';
+import { TABLE_COPY_BATCH_ROWS } from './copy.ts';
 import { DeferredRows } from './deferred-rows.ts';
 import type { ChangeFormatter, TableLayout } from './envelope.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
@@ -19,9 +19,9 @@ import type { DdlMonitor } from './ddl-monitor.ts';
 import { fillToastValues } from './large-values.ts';
 import { outboxMessage } from './outbox.ts';
 import { parseLsn } from './pgoutput.ts';
-import type { PgoutputMessage, Relation, RowChange, Tuple } from './pgoutput.ts';
+import type { PgoutputMessage, PgoutputRelation, RowChange, PgoutputTuple } from './pgoutput.ts';
 import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
-import type { PositionTracker } from './positions.ts';
+import type { PostgresPositionTracker } from './positions.ts';
 import type { TableSelection } from './selection.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -30,7 +30,7 @@ const POLLS_MAX = 250;
 
 interface ReaderDeps {
   readonly session: PostgresSession;
-  readonly positions: PositionTracker;
+  readonly positions: PostgresPositionTracker;
   readonly inspector: DdlMonitor;
   /** The tables in which equal keys with different texts, such as 1.0 and 1.00, may go to different partitions. */
   readonly scattered: ReadonlySet<Table>;
@@ -38,7 +38,7 @@ interface ReaderDeps {
 
 interface Known {
   readonly table: Table;
-  readonly relation: Relation;
+  readonly relation: PgoutputRelation;
   readonly layout: TableLayout;
   readonly keyPlaces: readonly number[];
   readonly format: ChangeFormatter;
@@ -59,7 +59,7 @@ export class WalChangeReader {
   #transaction: { readonly atMs: number; readonly xid: number } | undefined;
   #seen = 0;
   /** The latest Relation message since the last change. It tells which table partition the next row belongs to. */
-  #lastRelation: Relation | undefined;
+  #lastRelation: PgoutputRelation | undefined;
   #visibleXid: number | undefined;
 
   constructor(selection: TableSelection, deps: ReaderDeps) {
@@ -119,7 +119,7 @@ export class WalChangeReader {
           break;
         case 'other':
       }
-      if (records.length >= BATCH_RECORDS) yield records.splice(0);
+      if (records.length >= TABLE_COPY_BATCH_ROWS) yield records.splice(0);
     }
     yield records.splice(0);
   }
@@ -179,7 +179,7 @@ export class WalChangeReader {
       return 'a partition has logged an old row without its key, and needs REPLICA IDENTITY FULL';
     if (!before || !after || !this.#deps.scattered.has(table)) return undefined;
     const forms = keyNormalizersOf(table);
-    const normal = (row: Tuple, at: number): unknown =>
+    const normal = (row: PgoutputTuple, at: number): unknown =>
       forms.get(layout.columns[at]?.name ?? '')?.(row[at] ?? '') ?? row[at];
     const changed = keyPlaces.filter((at) => before[at] !== after[at]);
     return changed.length > 0 && changed.every((at) => normal(before, at) === normal(after, at))
@@ -191,7 +191,7 @@ export class WalChangeReader {
     for (const known of this.#deferringTables)
       for (const change of known.deferred?.release() ?? []) {
         if (this.#countChange()) this.#write(known, change);
-        if (this.#records.length >= BATCH_RECORDS) yield this.#records.splice(0);
+        if (this.#records.length >= TABLE_COPY_BATCH_ROWS) yield this.#records.splice(0);
       }
     this.#deferringTables.clear();
   }
@@ -206,7 +206,7 @@ export class WalChangeReader {
   }
 
   /** Handles a Relation message, which precedes a table's first change and follows each alteration. */
-  async #onRelation(relation: Relation): Promise<void> {
+  async #onRelation(relation: PgoutputRelation): Promise<void> {
     const { oid, isFull, columns } = relation;
     const { session, positions, inspector } = this.#deps;
     const { tables, outbox, formatOf } = this.#selection;

@@ -10,7 +10,7 @@ import { quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
 /** One statement compares the whole table, so it gets this multiple of the timeout. */
-export const COMPARE_TIMEOUTS = 20;
+export const TABLE_COMPARE_TIMEOUT_FACTOR = 20;
 const FETCH_ROWS = 10_000;
 
 interface Finding {

@@ -1,16 +1,22 @@
 /** Writes rows that may conflict with unique indexes or foreign keys. Call these functions inside a transaction. */
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
-import type { ApplyOptions } from '../../table-sink.ts';
+import type { TableApplyOptions } from '../../table-sink.ts';
 import type { Table } from './catalog.ts';
-import { statementByKeys, numberByKey, queryByKeys, upsertAll, upsertStatements } from './edits.ts';
+import {
+  sqlStatementForRowKeys,
+  numberRowEditsByKey,
+  queryByKeys,
+  upsertAllRows,
+  upsertStatements,
+} from './edits.ts';
 import type { RowEdit, UpsertOptions } from './edits.ts';
-import { asRefusalIfBadRecord, tryEachAtomically } from './refusals.ts';
+import { asRefusalIfBadRecord, trySqlGroupsAtomically } from './refusals.ts';
 import { quoteIdentifier, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
 /** The most rows to try one by one within a single SQL statement, so that it stays well below the timeout. */
-export const CHUNK_KEYS = 1_000;
+export const ROW_TRIES_PER_STATEMENT_MAX = 1_000;
 /** How many times refused rows are tried, because writing one row can resolve an earlier row's conflict. */
 const PASSES_MAX = 3;
 
@@ -32,20 +38,20 @@ interface ForeignKey {
  * Writes groups of edits, where each group has the upserts and deletes of one row. Returns an error
  * for each group that PostgreSQL rejects, by index. If there are any, the caller must roll back.
  */
-export async function applyEditGroups(
+export async function applyRowEditGroups(
   session: PostgresSession,
   table: Table,
   given: readonly Group[],
-  { vacate, endMs = Infinity }: ApplyOptions,
+  { vacate, endMs = Infinity }: TableApplyOptions,
 ): Promise<Map<number, unknown>> {
   await session.query('SET CONSTRAINTS ALL IMMEDIATE');
   let groups = given;
   const options = {
     replaceInPlace: true,
-    beforeDeleting: await cascadeChecks(session, table, given.flat()),
+    beforeDeleting: await cascadingForeignKeyChecks(session, table, given.flat()),
   };
   const writeAll = (): Promise<unknown> =>
-    attempt(session, () => upsertAll(session, table, groups.flat(), options));
+    attempt(session, () => upsertAllRows(session, table, groups.flat(), options));
   // First write all rows together, because rows that refer to each other may fail one by one.
   let error = await writeAll();
   if (error !== undefined && vacate) {
@@ -59,8 +65,8 @@ export async function applyEditGroups(
   for (let pass = 0; pass < PASSES_MAX && groups.length > 1 && refused.size > 0; pass++) {
     const left = [...refused.keys()];
     if (pass % 2 === 1) left.reverse();
-    for (let from = 0; from < left.length; from += CHUNK_KEYS) {
-      const chunk = left.slice(from, from + CHUNK_KEYS);
+    for (let from = 0; from < left.length; from += ROW_TRIES_PER_STATEMENT_MAX) {
+      const chunk = left.slice(from, from + ROW_TRIES_PER_STATEMENT_MAX);
       const errors = await writeEach(
         session,
         table,
@@ -86,11 +92,11 @@ async function writeEach(
 ): Promise<unknown[]> {
   let errors: unknown[] = [];
   const error = await attempt(session, async () => {
-    const ids = await numberByKey(session, table, groups.flat());
+    const ids = await numberRowEditsByKey(session, table, groups.flat());
     const statements = groups.map((edits) =>
       upsertStatements(table, edits, ids.splice(0, edits.length), options),
     );
-    errors = await tryEachAtomically(session, table, statements);
+    errors = await trySqlGroupsAtomically(session, table, statements);
   });
   if (error === undefined) return errors;
   // A single bad value, such as a string with a NUL, can fail the whole query. Bisect to find it.
@@ -107,7 +113,7 @@ async function writeEach(
  * statements that reject deleting a manager who still has employees: a record in another partition
  * may be about to reassign them. If the source did delete them, they have their own delete events.
  */
-export async function cascadeChecks(
+export async function cascadingForeignKeyChecks(
   session: PostgresSession,
   table: Table,
   edits: readonly RowEdit[],
@@ -127,15 +133,15 @@ export async function cascadeChecks(
          EXCEPT SELECT t.tableoid, t.ctid FROM given, ${table.from} t WHERE ${match} LIMIT 1`;
       const conflict = `other rows still refer to it through the foreign key ${name}`;
       return [
-        statementByKeys(table, captured, lock),
-        { ...statementByKeys(table, captured, search), conflict },
+        sqlStatementForRowKeys(table, captured, lock),
+        { ...sqlStatementForRowKeys(table, captured, search), conflict },
       ];
     });
   };
 }
 
 /** Empties the table without CASCADE, which could delete other tables' rows that the source inserted afterwards. */
-export async function emptyTable(session: PostgresSession, table: Table): Promise<void> {
+export async function deleteAllTableRows(session: PostgresSession, table: Table): Promise<void> {
   const keys = (await foreignKeysTo(session, table)).filter(({ isOwn }) => !isOwn);
   if (keys.length > 0) await session.query(`LOCK ${table.from} IN EXCLUSIVE MODE`);
   for (const { name, child, columns } of keys) {

@@ -3,12 +3,12 @@ import type { Buffer } from 'node:buffer';
 import type { SourceRecord } from '../../connector.ts';
 import type { Table } from './catalog.ts';
 import type { ChangeFormatter } from './envelope.ts';
-import type { Tuple } from './pgoutput.ts';
+import type { PgoutputTuple } from './pgoutput.ts';
 import { quoteLiteral, quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
 /** Rows per batch. It is small, because nothing is committed until the user's transform has run on a whole batch. */
-export const BATCH_RECORDS = 250;
+export const TABLE_COPY_BATCH_ROWS = 250;
 const COUNTED_ROWS_MAX = 10_000;
 const ESCAPES: Record<string, string> = { b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' };
 
@@ -31,7 +31,7 @@ export async function* copyTable(
   const origin = { atMs: Date.now(), xid: null };
   for await (const rows of readTuples(session, table, `${order} LIMIT ${limit ?? 'ALL'}`))
     while (rows.length > 0) {
-      const batch = rows.splice(0, BATCH_RECORDS);
+      const batch = rows.splice(0, TABLE_COPY_BATCH_ROWS);
       const records: SourceRecord[] = [];
       for (const after of batch) format({ lsn, op: 'r', before: null, after }, origin, records);
       yield { records, lastKey: places.map((at) => batch.at(-1)?.[at] ?? '') };
@@ -42,7 +42,7 @@ export function readTuples(
   session: PostgresSession,
   { columns, from }: Table,
   clauses: string,
-): AsyncIterable<Tuple[]> {
+): AsyncIterable<PgoutputTuple[]> {
   const names = columns.map(({ name }) => quoteIdentifier(name)).join();
   return session.stream(`COPY (SELECT ${names} FROM ${from} ${clauses}) TO STDOUT`, tupleOf);
 }
@@ -101,7 +101,7 @@ export async function estimateRows(
   return rows;
 }
 
-const tupleOf = (line: Buffer): Tuple =>
+const tupleOf = (line: Buffer): PgoutputTuple =>
   line
     .toString('utf8', 0, line.length - 1)
     .split('\t')

@@ -9,20 +9,25 @@ import { FatalError } from '../../errors.ts';
 import type { Table } from './catalog.ts';
 import type { TableLayout } from './envelope.ts';
 import { lsnText, parseLsn } from './pgoutput.ts';
-import type { Relation } from './pgoutput.ts';
+import type { PgoutputRelation } from './pgoutput.ts';
 import { WAL_POSITION_KEY } from './positions.ts';
-import type { PositionTracker } from './positions.ts';
+import type { PostgresPositionTracker } from './positions.ts';
 import { replicaIdentityWarning, requireChildTablesCaptured } from './publication.ts';
 import { differingRows, sampleRowHashes } from './row-sample.ts';
 import type { TableSelection } from './selection.ts';
 import { SQLSTATE, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
-import { shapeAfterTruncation, alterationOf, rewriteAlteration, readTableShapes } from './shape.ts';
+import {
+  tableShapeAfterTruncate,
+  tableAlterationOf,
+  tableRewriteAlteration,
+  readTableShapes,
+} from './shape.ts';
 import type { TableAlteration, TableShape } from './shape.ts';
 
 interface InspectorDeps {
   readonly session: PostgresSession;
-  readonly positions: PositionTracker;
+  readonly positions: PostgresPositionTracker;
   readonly logger: ClientLogger;
 }
 
@@ -96,7 +101,7 @@ export class DdlMonitor {
       return;
     const { sample } = positions.get(table.sql);
     if ((await differingRows(session, table.sql, sample, widened.xmin))?.length !== 0)
-      this.handleIncompatibleDdl(table, rewriteAlteration(widened));
+      this.handleIncompatibleDdl(table, tableRewriteAlteration(widened));
   }
 
   /** Whether transaction `xid` had ended when we last read the catalog. Handles the wraparound of 32-bit ids. */
@@ -110,7 +115,7 @@ export class DdlMonitor {
     const { positions } = this.#deps;
     const [{ shape }, now] = [positions.get(table.sql), this.#shapes.get(table.oid)];
     if (!this.pending.has(table) || !shape || !now) return;
-    positions.update(table.sql, { shape: shapeAfterTruncation(shape, now, xid) });
+    positions.update(table.sql, { shape: tableShapeAfterTruncate(shape, now, xid) });
     await this.#compare(table);
   }
 
@@ -119,7 +124,11 @@ export class DdlMonitor {
    * been detached or dropped, and warns if its replica identity lacks columns of the parent
    * table's.
    */
-  async requirePartition(table: Table, root: Relation, partition: Relation): Promise<void> {
+  async requirePartition(
+    table: Table,
+    root: PgoutputRelation,
+    partition: PgoutputRelation,
+  ): Promise<void> {
     const shape = this.#shapes.get(table.oid);
     if (shape === undefined) return;
     const leaf = shape.leaves.find(({ oid }) => oid === partition.oid);
@@ -160,7 +169,7 @@ export class DdlMonitor {
     if (widened !== undefined) {
       const differing = await differingRows(session, table.sql, positions.get(table.sql).sample);
       if (differing === undefined || differing.some((row) => earlier?.includes(row)))
-        return this.handleIncompatibleDdl(table, rewriteAlteration(widened));
+        return this.handleIncompatibleDdl(table, tableRewriteAlteration(widened));
       if (differing.length > 0 && earlier === undefined)
         return void this.pending.set(table, {
           ...alteration,
@@ -213,7 +222,10 @@ export class DdlMonitor {
     if (position === undefined || position.isStale || now === undefined) return;
     const { shape = now } = position;
     const horizon = Math.max(shape.horizon, positions.get(WAL_POSITION_KEY).horizon ?? 0);
-    const alteration = await alterationOf(session, table, { earlier: { ...shape, horizon }, now });
+    const alteration = await tableAlterationOf(session, table, {
+      earlier: { ...shape, horizon },
+      now,
+    });
     if (alteration?.effect === 'wrong') return this.handleIncompatibleDdl(table, alteration);
     if (this.#selection.encodesKeys && now.key !== shape.key)
       return this.handleIncompatibleDdl(table, {

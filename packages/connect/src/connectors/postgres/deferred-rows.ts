@@ -3,7 +3,7 @@
  * commit, an old and a new row may have the same key, and a sink that deletes the old row would
  * delete the new one too. Such a table has REPLICA IDENTITY FULL, so we can tell the rows apart.
  */
-import type { RowChange, Tuple } from './pgoutput.ts';
+import type { RowChange, PgoutputTuple } from './pgoutput.ts';
 
 const HELD_BYTES_MAX = 128 * 1024 * 1024;
 /** The estimated memory overhead of a buffered row, on top of its column values. */
@@ -45,7 +45,7 @@ export class DeferredRows {
     return rows;
   }
 
-  #remove(row: Tuple): boolean {
+  #remove(row: PgoutputTuple): boolean {
     const rows = this.#held.get(this.#keyOf(row)) ?? [];
     const at = rows.findIndex(({ after }) => row.every((text, n) => text === after?.[n]));
     if (at < 0) return false;
@@ -54,10 +54,10 @@ export class DeferredRows {
     return true;
   }
 
-  #keyOf(row: Tuple): string {
+  #keyOf(row: PgoutputTuple): string {
     return this.#keyPlaces.map((at) => row[at]).join('\0');
   }
 }
 
-const bytesOf = (row: Tuple): number =>
+const bytesOf = (row: PgoutputTuple): number =>
   row.reduce((bytes, text) => bytes + (text?.length ?? 0), ROW_BYTES);

@@ -1,6 +1,6 @@
 /** The table for records that violated a constraint and await a retry. It is created when first needed. */
 import { RefusedError } from '../../errors.ts';
-import type { StoredRecord } from '../../table-sink.ts';
+import type { StoredDeferredRecord } from '../../table-sink.ts';
 import { SQLSTATE, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -43,7 +43,7 @@ export class DeferredTable {
     return rows.map(({ id }) => id);
   }
 
-  read(session: PostgresSession, ids: readonly string[]): Promise<StoredRecord[]> {
+  read(session: PostgresSession, ids: readonly string[]): Promise<StoredDeferredRecord[]> {
     return session.query(
       `SELECT id, record AS bytes ${this.#own} AND id = ANY ($3)`,
       ...this.#scope,
@@ -51,7 +51,7 @@ export class DeferredTable {
     );
   }
 
-  async add(session: PostgresSession, records: readonly StoredRecord[]): Promise<void> {
+  async add(session: PostgresSession, records: readonly StoredDeferredRecord[]): Promise<void> {
     await session.query(
       `INSERT INTO ${this.#table} SELECT $1, $2, * FROM unnest($3::uuid[], $4::bytea[])`,
       ...this.#scope,

@@ -21,7 +21,7 @@ export interface RowEdit {
 }
 
 /** An SQL statement and its input rows. The SQL reads those rows from a CTE named `given`. */
-export interface Statement {
+export interface SqlStatementWithRows {
   readonly sql: string;
   readonly columns: readonly Column[];
   readonly edits: readonly RowEdit[];
@@ -37,7 +37,7 @@ export const columnTextsOf = (
     Object.hasOwn(fields, column.name) ? toPostgresText(fields[column.name], column) : undefined,
   );
 
-export async function insertAll(
+export async function insertAllRows(
   session: PostgresSession,
   table: Table,
   edits: readonly RowEdit[],
@@ -52,7 +52,7 @@ export async function insertAll(
 }
 
 /** Returns a number for each edit, the same for equal keys. PostgreSQL compares them, as their texts may differ. */
-export async function numberByKey(
+export async function numberRowEditsByKey(
   session: PostgresSession,
   table: Table,
   edits: readonly RowEdit[],
@@ -71,11 +71,11 @@ export async function numberByKey(
 }
 
 /** Builds a statement for the table rows that have the edits' keys. `sqlOf` receives the WHERE condition. */
-export function statementByKeys(
+export function sqlStatementForRowKeys(
   table: Table,
   edits: readonly RowEdit[],
   sqlOf: (match: string) => string,
-): Statement {
+): SqlStatementWithRows {
   const columns = keyColumns(table);
   return { sql: sqlOf(matchSql(columns)), columns, edits };
 }
@@ -85,21 +85,21 @@ export const queryByKeys = <Row extends object>(
   table: Table,
   edits: readonly RowEdit[],
   sqlOf: (match: string) => string,
-): Promise<Row[]> => query(session, table, statementByKeys(table, edits, sqlOf));
+): Promise<Row[]> => query(session, table, sqlStatementForRowKeys(table, edits, sqlOf));
 
 export interface UpsertOptions {
   /** Whether to turn a delete and reinsert of one key into an update, so that foreign keys to the row stay valid. */
   readonly replaceInPlace?: boolean;
-  readonly beforeDeleting: (deletions: readonly RowEdit[]) => Statement[];
+  readonly beforeDeleting: (deletions: readonly RowEdit[]) => SqlStatementWithRows[];
 }
 
-export async function upsertAll(
+export async function upsertAllRows(
   session: PostgresSession,
   table: Table,
   edits: readonly RowEdit[],
   options: UpsertOptions,
 ): Promise<void> {
-  const ids = await numberByKey(session, table, edits);
+  const ids = await numberRowEditsByKey(session, table, edits);
   await run(session, table, upsertStatements(table, edits, ids, options));
 }
 
@@ -112,7 +112,7 @@ export function upsertStatements(
   edits: readonly RowEdit[],
   ids: readonly number[],
   { replaceInPlace = false, beforeDeleting }: UpsertOptions,
-): Statement[] {
+): SqlStatementWithRows[] {
   const deletions = new Map<unknown, RowEdit>();
   const rows = new Map<unknown, RowEdit>();
   for (const [n, edit] of edits.entries()) {
@@ -152,7 +152,7 @@ export function upsertStatements(
 }
 
 /** Throws if a value does not fit its type. */
-export const checkCasts = (
+export const checkColumnCasts = (
   session: PostgresSession,
   table: Table,
   edits: readonly RowEdit[],
@@ -173,7 +173,7 @@ export const keyColumns = ({ columns, key }: Table): Column[] =>
 async function run(
   session: PostgresSession,
   table: Table,
-  statements: readonly Statement[],
+  statements: readonly SqlStatementWithRows[],
 ): Promise<void> {
   for (const statement of statements) {
     const rows = await query(session, table, statement);
@@ -185,7 +185,7 @@ async function run(
 const query = <Row extends object>(
   session: PostgresSession,
   table: Table,
-  { sql, columns, edits }: Statement,
+  { sql, columns, edits }: SqlStatementWithRows,
 ): Promise<Row[]> =>
   session.query(`${inputRowsSql(columns)} ${sql}`, ...columnArraysOf(table, columns, edits));
 
@@ -194,7 +194,7 @@ function statementsOf(
   table: Table,
   edits: Iterable<RowEdit>,
   sqlOf: typeof insertSql,
-): Statement[] {
+): SqlStatementWithRows[] {
   const groups = new Map<string, RowEdit[]>();
   for (const edit of edits) {
     const shape = edit.texts.map((text) => (text === undefined ? '-' : '+')).join('');

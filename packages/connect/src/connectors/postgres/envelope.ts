@@ -1,12 +1,12 @@
 /** The records of one table, in Debezium's envelope. The JSON is put together as text, which keeps all digits and is fast. */
-import { UNAVAILABLE } from '../../changes.ts';
+import { DEBEZIUM_UNAVAILABLE_VALUE } from '../../changes.ts';
 import type { SourceRecord } from '../../connector.ts';
-import type { Table, ValueType } from './catalog.ts';
-import type { RowChange, Tuple } from './pgoutput.ts';
-import { jsonWriter } from './types.ts';
+import type { Table, PostgresValueType } from './catalog.ts';
+import type { RowChange, PgoutputTuple } from './pgoutput.ts';
+import { postgresToJsonConverter } from './types.ts';
 
 /** Where a change comes from: a transaction, or a table's initial copy. */
-export interface ChangeOrigin {
+export interface RowChangeOrigin {
   readonly atMs: number;
   /** The transaction's id, or `null` for a row of the initial copy. */
   readonly xid: number | null;
@@ -14,13 +14,13 @@ export interface ChangeOrigin {
 
 /** A table with the columns that it had at the time of a change. */
 export interface TableLayout extends Omit<Table, 'columns'> {
-  readonly columns: readonly (ValueType & { readonly name: string })[];
+  readonly columns: readonly (PostgresValueType & { readonly name: string })[];
 }
 
 /** Converts a row change to records, and appends them to `into`. */
 export type ChangeFormatter = (
   change: Omit<RowChange, 'kind' | 'oid'>,
-  origin: ChangeOrigin,
+  origin: RowChangeOrigin,
   into: SourceRecord[],
 ) => void;
 
@@ -28,7 +28,7 @@ export const tableTopicName = (pipeline: string, { schema, name }: TableLayout):
   `${pipeline}.${schema}.${name}`.replace(/[^\w.-]/g, '_');
 
 /** Returns a function that turns a table's row changes into records in Debezium's format. */
-export function envelopeFormat(
+export function debeziumRowFormatter(
   pipeline: string,
   table: TableLayout,
   normalForms?: ReadonlyMap<string, (text: string) => string>,
@@ -39,10 +39,10 @@ export function envelopeFormat(
     table.columns.map(({ name }) => name),
   );
   const keyJson = objectWriter(table, table.key);
-  const keyOf = (row: Tuple | null): string | null =>
+  const keyOf = (row: PgoutputTuple | null): string | null =>
     table.key.length === 0 ? null : keyJson(row);
   const forms = table.columns.map(({ name }) => normalForms?.get(name));
-  const partitionKeyOf = (row: Tuple | null): string | null =>
+  const partitionKeyOf = (row: PgoutputTuple | null): string | null =>
     row && normalForms?.size
       ? keyJson(row.map((text, at) => text && (forms[at]?.(text) ?? text)))
       : null;
@@ -76,13 +76,13 @@ export function envelopeFormat(
 function objectWriter(
   { columns }: TableLayout,
   names: readonly string[],
-): (row: Tuple | null) => string | null {
+): (row: PgoutputTuple | null) => string | null {
   const fields = [...columns.entries()]
     .filter(([, { name }]) => names.includes(name))
     .map(([at, column], n) => ({
       at,
       label: `${n === 0 ? '' : ','}${JSON.stringify(column.name)}:`,
-      toJson: jsonWriter(column),
+      toJson: postgresToJsonConverter(column),
     }));
   return (row) => {
     if (row === null) return null;
@@ -90,7 +90,12 @@ function objectWriter(
     for (const { at, label, toJson } of fields) {
       const text = row[at];
       json +=
-        label + (text === null ? 'null' : text === undefined ? `"${UNAVAILABLE}"` : toJson(text));
+        label +
+        (text === null
+          ? 'null'
+          : text === undefined
+            ? `"${DEBEZIUM_UNAVAILABLE_VALUE}"`
+            : toJson(text));
     }
     return `${json}}`;
   };

@@ -29,7 +29,7 @@ export function keyNormalizersOf({ columns, key }: Table): Map<string, Normalize
   );
 }
 
-export const usesOnePartition = (table: Table): boolean =>
+export const tableNeedsSinglePartition = (table: Table): boolean =>
   table.key.length > 0 && table.key.every((name) => keyNormalizersOf(table).get(name) === constant);
 
 function normalFormOf({

@@ -17,7 +17,7 @@ import { STAND_IN, hasOtherKey, mayHaveStandIn } from '../../changes.ts';
 import type { Change } from '../../changes.ts';
 import { RefusedError } from '../../errors.ts';
 import type { Column, Table } from './catalog.ts';
-import { columnArraysOf, numberByKey, keyColumns } from './edits.ts';
+import { columnArraysOf, numberRowEditsByKey, keyColumns } from './edits.ts';
 import type { RowEdit } from './edits.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
 import { SQLSTATE, sqlStateOf } from './session.ts';
@@ -40,7 +40,7 @@ export function sourceRowIdOf({ key }: Table, change: Change): RowEdit['owner'] 
   return { key: hashOf(record.key ?? ''), lsn: BigInt(lsn), mustOwn: mayHaveStandIn(change, key) };
 }
 
-export class KeyOwners {
+export class TargetKeySourceRows {
   readonly #table: string;
   readonly #own: string;
   readonly #scope: readonly unknown[];
@@ -224,7 +224,7 @@ async function idsOf(
     texts: JSON.parse(spelling) as string[],
   });
   const ranks =
-    table.columns.length > 0 ? await numberByKey(session, table, entries.map(editOf)) : [];
+    table.columns.length > 0 ? await numberRowEditsByKey(session, table, entries.map(editOf)) : [];
   return new Map(entries.map((entry, at) => [entry, `${entry.key} ${ranks[at] ?? 0}`]));
 }
 

@@ -1,7 +1,7 @@
 /** Queries a table for large (TOAST) values, which PostgreSQL omits from an update event if they are unchanged. */
 import { describeTable } from './catalog.ts';
 import type { TableLayout } from './envelope.ts';
-import type { Tuple } from './pgoutput.ts';
+import type { PgoutputTuple } from './pgoutput.ts';
 import { SQLSTATE, quoteIdentifier, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -9,7 +9,7 @@ import type { PostgresSession } from './session.ts';
 export async function fillToastValues(
   session: PostgresSession,
   layout: TableLayout,
-  row: Tuple,
+  row: PgoutputTuple,
 ): Promise<boolean> {
   const columns = layout.columns.map(({ name }, at) => ({ name, at }));
   const key = columns.filter(({ name }) => layout.key.includes(name));

@@ -6,7 +6,7 @@ import { createHash, randomUUID } from 'node:crypto';
 import type { SinkPartition } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import type { PartitionOffsets } from '../../table-sink.ts';
-import type { DatabaseState } from '../../targets/targets.ts';
+import type { SinkDatabaseState } from '../../targets/targets.ts';
 import { databaseId, requirePrivileges } from './catalog.ts';
 import { SQLSTATE, terminateOtherSessions, sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
@@ -16,7 +16,7 @@ const COLUMNS =
 
 const RIGHTS = ['SELECT', 'INSERT', 'UPDATE'];
 
-export interface PartitionClaim {
+export interface SinkPartitionClaim {
   /** The next offset that the target needs. */
   readonly offset: number;
   /** Runs `work` and stores `nextOffset`, in one database transaction. */
@@ -59,7 +59,7 @@ export class OffsetsTable {
   async claim(
     session: PostgresSession,
     { topic, topicId, partition, offset: first }: SinkPartition,
-  ): Promise<PartitionClaim> {
+  ): Promise<SinkPartitionClaim> {
     const place = [this.#pipeline, topicId, partition];
     const writer = randomUUID();
     const label = `relevo ${createHash('sha256').update(place.join()).digest('base64url')}`;
@@ -131,7 +131,7 @@ export class OffsetsTable {
   }
 
   /** The id includes that of the table of offsets, because a dump can be restored into the same database. */
-  async inspect(session: PostgresSession): Promise<Pick<DatabaseState, 'id' | 'topicIds'>> {
+  async inspect(session: PostgresSession): Promise<Pick<SinkDatabaseState, 'id' | 'topicIds'>> {
     const { oid } = await session.one<{ oid: number | null }>(
       'SELECT to_regclass($1)::oid AS oid',
       this.#table,

@@ -7,7 +7,7 @@ import { parseBytea } from './types.ts';
 
 const REQUIRED = ['aggregatetype', 'aggregateid', 'payload'];
 
-export function requireOutbox({ columns, sql }: TableLayout): void {
+export function requireOutboxColumns({ columns, sql }: TableLayout): void {
   if (!REQUIRED.every((name) => columns.some((column) => column.name === name)))
     throw new FatalError(`the outbox ${sql} needs the columns ${REQUIRED.join(', ')}`);
 }

@@ -2,9 +2,9 @@
 import { Buffer } from 'node:buffer';
 
 /** The text of each column. Undefined: a large (TOAST) value that has not changed, and was not sent. */
-export type Tuple = (string | null | undefined)[];
+export type PgoutputTuple = (string | null | undefined)[];
 
-export interface Relation {
+export interface PgoutputRelation {
   readonly kind: 'relation';
   readonly oid: number;
   /** REPLICA IDENTITY FULL, which marks all columns as key. */
@@ -18,8 +18,8 @@ export interface RowChange {
   readonly op: 'r' | 'c' | 'u' | 'd' | 't';
   readonly lsn: bigint;
   readonly oid: number;
-  readonly before: Tuple | null;
-  readonly after: Tuple | null;
+  readonly before: PgoutputTuple | null;
+  readonly after: PgoutputTuple | null;
   /** Whether `after` lacks TOAST values that could not be looked up, because the row has since been deleted. */
   readonly isGone?: boolean;
 }
@@ -31,7 +31,7 @@ type Change =
 
 export type PgoutputMessage =
   | Change
-  | Relation
+  | PgoutputRelation
   | { kind: 'begin'; commitLsn: bigint; atMs: number; xid: number }
   | { kind: 'commit' | 'keepalive'; endLsn: bigint }
   | { kind: 'other' };
@@ -63,7 +63,7 @@ export function standbyStatusUpdate(lsn: bigint): Buffer {
   return bytes;
 }
 
-export function decodeMessage(bytes: Buffer): PgoutputMessage {
+export function decodePgoutputMessage(bytes: Buffer): PgoutputMessage {
   const reader = new PgoutputReader(bytes);
   const isKeepalive = reader.tag() === 'k';
   const lsn = reader.uint64();
@@ -149,8 +149,8 @@ class PgoutputReader {
     return this.#text(this.#bytes.indexOf(0, this.at) + 1 - this.at).slice(0, -1);
   }
 
-  tuple(): Tuple {
-    const tuple: Tuple = [];
+  tuple(): PgoutputTuple {
+    const tuple: PgoutputTuple = [];
     for (let left = this.uint(2); left > 0; left--) {
       const tag = this.tag();
       tuple.push(tag === 'n' ? null : tag === 'u' ? undefined : this.#text(this.uint(4)));

@@ -5,7 +5,7 @@ import { isRefusal } from '../../errors.ts';
 import { asRefusalIfBadRecord } from './refusals.ts';
 import type { PostgresSession } from './session.ts';
 
-export class SessionPool {
+export class PostgresSessionPool {
   readonly #connect: () => PostgresSession;
   readonly #slots: Semaphore;
   readonly #idle: PostgresSession[] = [];

@@ -38,7 +38,7 @@ export interface RowSample {
 }
 
 /** Holds the source's positions, and tracks which ones have changed and must be committed with the next batch. */
-export class PositionTracker {
+export class PostgresPositionTracker {
   readonly all: Map<string, PostgresPosition>;
   #changed: Record<string, PostgresPosition | null> = {};
 

@@ -9,7 +9,7 @@ import type { PostgresSession } from './session.ts';
 const NAMED_PARTITIONS_MAX = 50;
 
 /** Throws if the table is unfit for logical replication, for example because it has no replica identity. */
-export async function requirePublishable(
+export async function requireTablePublishable(
   session: PostgresSession,
   { oid, sql, key, generated }: Table,
 ): Promise<void> {

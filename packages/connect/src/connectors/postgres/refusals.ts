@@ -5,7 +5,7 @@ import { ConflictError } from '../../table-sink.ts';
 import { bufferOf } from '../../values.ts';
 import type { Table } from './catalog.ts';
 import { columnArraysOf, inputRowsSql } from './edits.ts';
-import type { Statement } from './edits.ts';
+import type { SqlStatementWithRows } from './edits.ts';
 import { sqlStateOf } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -47,12 +47,12 @@ export const asRefusalIfBadRecord = (error: unknown): unknown =>
   RECORD_AT_FAULT.test(sqlStateOf(error)) ? refusalOf(sqlStateOf(error), messageOf(error)) : error;
 
 /** Runs each list of statements atomically, and returns an error or undefined for each. Requires a transaction. */
-export async function tryEachAtomically(
+export async function trySqlGroupsAtomically(
   session: PostgresSession,
   table: Table,
-  groups: readonly (readonly Statement[])[],
+  groups: readonly (readonly SqlStatementWithRows[])[],
 ): Promise<(RefusedError | undefined)[]> {
-  const stepOf = ({ sql, columns, edits, conflict }: Statement): object => ({
+  const stepOf = ({ sql, columns, edits, conflict }: SqlStatementWithRows): object => ({
     sql: `${inputRowsSql(columns, (at) => `ARRAY(SELECT jsonb_array_elements_text($1->${at}))`)} ${sql}`,
     // PostgreSQL rejects JSON with a lone surrogate. A round trip through UTF-8 replaces those.
     arrays: columnArraysOf(table, columns, edits).map((texts) =>

@@ -6,7 +6,7 @@ import type { Table } from './catalog.ts';
 import { columnTextsOf } from './edits.ts';
 import type { RowEdit } from './edits.ts';
 
-export async function* replayAsEdits(
+export async function* replayChangesAsRowEdits(
   table: Table,
   read: () => AsyncIterable<readonly SinkRecord[]>,
 ): AsyncIterable<RowEdit[]> {

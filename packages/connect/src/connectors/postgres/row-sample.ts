@@ -9,8 +9,8 @@ import { describeTable } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { readTuples } from './copy.ts';
 import type { TableLayout } from './envelope.ts';
-import type { RowChange, Tuple } from './pgoutput.ts';
-import type { PositionTracker, RowSample } from './positions.ts';
+import type { RowChange, PgoutputTuple } from './pgoutput.ts';
+import type { PostgresPositionTracker, RowSample } from './positions.ts';
 import { quoteLiteral, quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
@@ -20,7 +20,7 @@ const HASH_LENGTH = 11;
 /** Returns a function to call with each row change. It keeps the stored hashes of a few sample rows up to date. */
 export function rowSampler(
   layout: TableLayout,
-  positions: PositionTracker,
+  positions: PostgresPositionTracker,
 ): (change: Pick<RowChange, 'op' | 'before' | 'after'>) => void {
   const { sql, key } = layout;
   if (key.length === 0) return () => undefined;
@@ -103,13 +103,17 @@ const emptySample = ({ key, columns }: TableLayout): RowSample => ({
 const placesOf = ({ columns }: TableLayout, names: readonly string[]): number[] =>
   names.map((name) => columns.findIndex((column) => column.name === name));
 
-function keyReader(layout: TableLayout, key: readonly string[]): (row: Tuple) => string {
+function keyReader(layout: TableLayout, key: readonly string[]): (row: PgoutputTuple) => string {
   const places = placesOf(layout, key);
   return (row) => JSON.stringify(places.map((at) => row[at]));
 }
 
 /** Hashes these columns of a row. Returns undefined if the row lacks one, such as an unchanged large value. */
-function hashOf(layout: TableLayout, columns: readonly string[], row: Tuple): string | undefined {
+function hashOf(
+  layout: TableLayout,
+  columns: readonly string[],
+  row: PgoutputTuple,
+): string | undefined {
   const texts = placesOf(layout, columns).map((at) => row[at]);
   if (texts.includes(undefined)) return undefined;
   const hash = createHash('sha256');

@@ -8,14 +8,17 @@ import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
 import { durationSetting } from '../../pipeline/settings.ts';
 
-export const CONNECTION_SETTINGS: { url: z.ZodType<string>; timeout: z.ZodType<number> } = {
-  url: z.string().regex(/^postgres(ql)?:\/\/./, 'use postgres://USER:PASSWORD@HOST:PORT/DATABASE'),
-  timeout: durationSetting
-    .refine((ms) => ms >= 2_000 && ms <= 86_400_000, 'use 2s to 24h')
-    .default(60_000),
-};
+export const POSTGRES_CONNECTION_SETTINGS: { url: z.ZodType<string>; timeout: z.ZodType<number> } =
+  {
+    url: z
+      .string()
+      .regex(/^postgres(ql)?:\/\/./, 'use postgres://USER:PASSWORD@HOST:PORT/DATABASE'),
+    timeout: durationSetting
+      .refine((ms) => ms >= 2_000 && ms <= 86_400_000, 'use 2s to 24h')
+      .default(60_000),
+  };
 
-export interface SessionOptions {
+export interface PostgresSessionOptions {
   readonly url: string;
   readonly timeout: number;
   /** Opens a replication connection, which accepts logical replication commands but no query parameters. */
@@ -59,7 +62,7 @@ export class PostgresSession {
   #connected: Promise<unknown> | undefined;
 
   /** Does not connect yet. The first query opens the connection. */
-  constructor({ url, timeout, replication }: SessionOptions, context: ConnectorContext) {
+  constructor({ url, timeout, replication }: PostgresSessionOptions, context: ConnectorContext) {
     const config = { connectionString: url, fallback_application_name: 'relevo', replication };
     this.#client = new (driver('pg', context).Client)(config);
     // The error needs no reporting here, because running queries reject with it too.

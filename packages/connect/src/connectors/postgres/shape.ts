@@ -112,7 +112,7 @@ export async function readTableShapes(
 }
 
 /** Works out how DDL between two catalog snapshots has affected a table's rows. In doubt, it assumes the worst. */
-export async function alterationOf(
+export async function tableAlterationOf(
   session: PostgresSession,
   table: Table,
   { earlier, now }: { readonly earlier: TableShape; readonly now: TableShape },
@@ -156,17 +156,18 @@ export async function alterationOf(
     // a harmless VACUUM FULL or CLUSTER. ALTER TABLE or TRUNCATE would leave only new ids.
     if (await hasRow(leaf, `${horizonAge} BETWEEN 0 AND age(xmin) - 1`, SAMPLE_ROWS)) continue;
     const isFilled = changed !== undefined && (await hasRow(leaf, 'true'));
-    if (isFilled && (altered.length > 0 || now.key === null)) return rewriteAlteration(changed);
+    if (isFilled && (altered.length > 0 || now.key === null))
+      return tableRewriteAlteration(changed);
     if (isFilled && isPartition)
       return {
         effect: 'wrong',
-        cause: `${rewriteAlteration(changed).cause}, which hides whether a partition was truncated`,
+        cause: `${tableRewriteAlteration(changed).cause}, which hides whether a partition was truncated`,
       };
     // A column got a wider type, and a USING clause may have changed its values too. Unless it is a
     // key column, report the effect `missing`, which makes the source copy the table again.
     if (changed && altered.length === 0 && now.key !== null)
       widening = {
-        ...rewriteAlteration(changed),
+        ...tableRewriteAlteration(changed),
         effect: isInKey(changed) ? 'none' : 'missing',
         widened: changed,
       };
@@ -204,7 +205,7 @@ export async function alterationOf(
   return widening;
 }
 
-export const rewriteAlteration = ({ name }: { readonly name: string }): TableAlteration => ({
+export const tableRewriteAlteration = ({ name }: { readonly name: string }): TableAlteration => ({
   effect: 'wrong',
   cause: `the column "${name}" was altered and the table was rewritten`,
 });
@@ -227,7 +228,7 @@ function changedColumns(
 }
 
 /** Returns `earlier`, updated with the new data files that the TRUNCATE in transaction `xid` gave the table. */
-export function shapeAfterTruncation(
+export function tableShapeAfterTruncate(
   earlier: TableShape,
   now: TableShape,
   xid: number,

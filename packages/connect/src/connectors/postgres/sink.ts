@@ -12,31 +12,41 @@ import type {
 import { FatalError, RefusedError } from '../../errors.ts';
 import { parseSettings, oneOrMore } from '../../pipeline/settings.ts';
 import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
-import type { DeferredStore, TableOptions, TableSink, TableWriter } from '../../table-sink.ts';
-import { databaseAddressOf, namedTargets } from '../../targets/targets.ts';
-import type { DatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
+import type {
+  DeferredRecordStore,
+  TableSinkOptions,
+  TableSink,
+  TableWriter,
+} from '../../table-sink.ts';
+import { databaseAddressOf, namedPipelineTargets } from '../../targets/targets.ts';
+import type { SinkDatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
 import { decode } from '../../values.ts';
 import { describeTable, normalizeTableName, requirePrivileges } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { COMPARE_TIMEOUTS, compareTable } from './compare.ts';
-import { CHUNK_KEYS, applyEditGroups, cascadeChecks, emptyTable } from './constraints.ts';
+import { TABLE_COMPARE_TIMEOUT_FACTOR, compareTable } from './compare.ts';
+import {
+  ROW_TRIES_PER_STATEMENT_MAX,
+  applyRowEditGroups,
+  cascadingForeignKeyChecks,
+  deleteAllTableRows,
+} from './constraints.ts';
 import { DeferredTable } from './deferred-table.ts';
 import {
-  checkCasts,
-  numberByKey,
-  insertAll,
+  checkColumnCasts,
+  numberRowEditsByKey,
+  insertAllRows,
   keyColumns,
   columnTextsOf,
-  upsertAll,
+  upsertAllRows,
 } from './edits.ts';
 import type { RowEdit } from './edits.ts';
-import { KeyOwners, sourceRowIdOf } from './key-owners.ts';
+import { TargetKeySourceRows, sourceRowIdOf } from './key-owners.ts';
 import { OffsetsTable } from './offsets.ts';
-import type { PartitionClaim } from './offsets.ts';
-import { SessionPool } from './pool.ts';
+import type { SinkPartitionClaim } from './offsets.ts';
+import { PostgresSessionPool } from './pool.ts';
 import { asRefusalIfBadRecord } from './refusals.ts';
 import {
-  CONNECTION_SETTINGS,
+  POSTGRES_CONNECTION_SETTINGS,
   SQLSTATE,
   PostgresSession,
   quoteIdentifier,
@@ -59,7 +69,7 @@ sink:
 
 const SETTINGS = z
   .strictObject({
-    ...CONNECTION_SETTINGS,
+    ...POSTGRES_CONNECTION_SETTINGS,
     table: z.string().min(1),
     mode: z.enum(['upsert', 'insert']).default('upsert'),
     key: oneOrMore(z.string()).optional(),
@@ -77,8 +87,10 @@ const CONNECTIONS_MAX = 4;
 
 type Use = <Result>(work: (session: PostgresSession) => Promise<Result>) => Promise<Result>;
 
-const upsert: typeof insertAll = async (session, table, edits) =>
-  upsertAll(session, table, edits, { beforeDeleting: await cascadeChecks(session, table, edits) });
+const upsert: typeof insertAllRows = async (session, table, edits) =>
+  upsertAllRows(session, table, edits, {
+    beforeDeleting: await cascadingForeignKeyChecks(session, table, edits),
+  });
 
 export function create(
   settings: Readonly<Record<string, unknown>>,
@@ -90,13 +102,13 @@ export function create(
 class PostgresSink implements TableSink, ConnectorWithTargets {
   readonly targets: ConnectorWithTargets['targets'];
   readonly database: NonNullable<ConnectorWithTargets['database']>;
-  readonly tableOptions: TableOptions;
+  readonly tableOptions: TableSinkOptions;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
   readonly #earlierKeys: EarlierKeys;
   readonly #offsets: OffsetsTable;
-  readonly #openers = new SessionPool(() => this.#session(), 1);
-  readonly #pool = new SessionPool(() => this.#session(), CONNECTIONS_MAX);
+  readonly #openers = new PostgresSessionPool(() => this.#session(), 1);
+  readonly #pool = new PostgresSessionPool(() => this.#session(), CONNECTIONS_MAX);
 
   constructor(settings: z.infer<typeof SETTINGS>, context: ConnectorContext) {
     this.#settings = settings;
@@ -106,7 +118,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
       onTruncate: settings.onTruncate,
       conflictTimeoutMs: settings.conflictTimeout,
     };
-    this.targets = namedTargets('writes', 'table', [normalizeTableName(settings.table)]);
+    this.targets = namedPipelineTargets('writes', 'table', [normalizeTableName(settings.table)]);
     this.database = {
       address: `${databaseAddressOf(settings.url)} ${settings.offsetsTable}`,
       inspect: (_, signal) => this.#openers.use(signal, (session) => this.#inspect(session)),
@@ -135,7 +147,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     const scope = { offsetsTable, pipeline: this.#context.name, topicId: partition.topicId };
     const [deferred, owners] = [
       new DeferredTable(scope),
-      new KeyOwners(scope, this.#context.logger),
+      new TargetKeySourceRows(scope, this.#context.logger),
     ];
     return {
       offset: claim.offset,
@@ -150,7 +162,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
           await claim.moveAll(session, offsets, async () => {
             await deferred.clear(session);
             await owners.clear(session);
-            await emptyTable(session, await this.#describe(session));
+            await deleteAllTableRows(session, await this.#describe(session));
           });
           return true;
         }),
@@ -158,13 +170,13 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
   }
 
   #store(
-    claim: PartitionClaim,
+    claim: SinkPartitionClaim,
     deferred: DeferredTable,
-    owners: KeyOwners,
+    owners: TargetKeySourceRows,
     use: Use,
-  ): DeferredStore {
+  ): DeferredRecordStore {
     return {
-      chunkKeys: CHUNK_KEYS,
+      chunkKeys: ROW_TRIES_PER_STATEMENT_MAX,
       ids: () => use((session) => deferred.ids(session)),
       read: (ids) => use((session) => deferred.read(session, ids)),
       identify: (rows) => use((session) => this.#identify(session, rows)),
@@ -205,7 +217,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
             refused = new Map();
             const admitted = await owners.dropSupersededEdits(session, table, edits, refused);
             if (refused.size === 0)
-              refused = await applyEditGroups(session, table, admitted, options);
+              refused = await applyRowEditGroups(session, table, admitted, options);
             return refused.size === 0;
           });
           return refused;
@@ -218,7 +230,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     const described = await this.#describe(session);
     const table = { ...described, columns: keyColumns(described) };
     const edits = rows.map((row) => this.#editsOf(table, row));
-    const ids = await numberByKey(session, table, edits.flat());
+    const ids = await numberRowEditsByKey(session, table, edits.flat());
     const joined = new Map<unknown, unknown>();
     const rootOf = (id: unknown): unknown => (joined.has(id) ? rootOf(joined.get(id)) : id);
     let at = 0;
@@ -243,7 +255,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
   checkRow(row: Row, signal: AbortSignal): Promise<void> {
     return this.#pool.use(signal, async (session) => {
       const table = await this.#describe(session);
-      await checkCasts(session, table, this.#checkedEdits(table, [row]));
+      await checkColumnCasts(session, table, this.#checkedEdits(table, [row]));
     });
   }
 
@@ -252,7 +264,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
       await this.#offsets.remove(session);
       const scope = { ...this.#settings, pipeline: this.#context.name };
       await new DeferredTable(scope).clear(session);
-      await new KeyOwners(scope, this.#context.logger).clear(session);
+      await new TargetKeySourceRows(scope, this.#context.logger).clear(session);
     });
   }
 
@@ -261,7 +273,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
       this.#context.logger.warn(
         'the topic no longer has its oldest records; their rows count as extra',
       );
-    return this.#session(this.#settings.timeout * COMPARE_TIMEOUTS).use(
+    return this.#session(this.#settings.timeout * TABLE_COMPARE_TIMEOUT_FACTOR).use(
       verification.signal,
       async (session) => {
         const table = await this.#describe(session);
@@ -273,7 +285,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
         const { logger } = this.#context;
         async function* edits(): AsyncIterable<RowEdit[]> {
           for (const range of verification.ranges) {
-            const owners = new KeyOwners(
+            const owners = new TargetKeySourceRows(
               {
                 offsetsTable: 'pg_temp.relevo',
                 pipeline: '',
@@ -298,7 +310,7 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
     return Promise.resolve(this.#pool.close());
   }
 
-  async #inspect(session: PostgresSession): Promise<DatabaseState> {
+  async #inspect(session: PostgresSession): Promise<SinkDatabaseState> {
     const { table } = this.#settings;
     const { oid } = await describeTable(session, table);
     return {
@@ -312,11 +324,15 @@ class PostgresSink implements TableSink, ConnectorWithTargets {
   }
 
   /** Writes the rows. The table is described each time, so that a change of its columns needs no restart. */
-  async #write(session: PostgresSession, rows: readonly Row[], owners: KeyOwners): Promise<void> {
+  async #write(
+    session: PostgresSession,
+    rows: readonly Row[],
+    owners: TargetKeySourceRows,
+  ): Promise<void> {
     if (rows.length === 0) return;
     const table = await this.#describe(session);
     const edits = this.#checkedEdits(table, rows);
-    if (this.#settings.mode === 'insert') return insertAll(session, table, edits);
+    if (this.#settings.mode === 'insert') return insertAllRows(session, table, edits);
     await owners.prepare(session, table, rows);
     const [admitted = []] = await owners.dropSupersededEdits(session, table, [
       owners.feasible(edits),

@@ -13,7 +13,7 @@ import { describeSlot } from './slot.ts';
 import type { ReplicationSlot } from './slot.ts';
 
 /** Returns the name of the pipeline's own slot in this database, if `log`, its position in the WAL, records one. */
-export async function recordedSlot(
+export async function recordedReplicationSlot(
   session: PostgresSession,
   configured: string,
   log: PostgresPosition | undefined,
@@ -39,7 +39,7 @@ export async function requireOwnSlot(
     );
   // An upgrade of PostgreSQL can give the database a new id. The slot then still fits the position.
   const slot = await describeSlot(session, name);
-  if (slot === undefined || (await recordedSlot(session, name, log)) === name) return;
+  if (slot === undefined || (await recordedReplicationSlot(session, name, log)) === name) return;
   if (log === undefined || (log.slot !== undefined && !fits(log, slot)))
     throw foreignSlotError(name);
 }

@@ -5,7 +5,7 @@ import { parseLsn } from './pgoutput.ts';
 import { quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
-export const RESET_ADVICE =
+export const POSTGRES_RESET_ADVICE =
   'To begin with a new copy, run "relevo connect reset". Sinks need onTruncate: apply, to remove the rows that went meanwhile';
 
 export interface ReplicationSlot {
@@ -16,7 +16,7 @@ export interface ReplicationSlot {
   readonly retained: string;
 }
 
-export async function requireReplication(session: PostgresSession): Promise<void> {
+export async function requireLogicalReplication(session: PostgresSession): Promise<void> {
   const { problem, isStandby } = await session.one<{ problem: string | null; isStandby: boolean }>(
     `SELECT pg_is_in_recovery() AS "isStandby", CASE
        WHEN current_setting('server_version_num')::int < 140000 THEN 'it needs PostgreSQL 14 or later'
@@ -49,14 +49,14 @@ export async function describeSlot(
 }
 
 /** Throws unless the slot has all changes from `lsn` on. PostgreSQL would silently begin with later ones. */
-export function requireChangesFrom(
+export function requireSlotCoversLsn(
   lsn: string,
   name: string,
   slot: ReplicationSlot | undefined,
 ): void {
   const lost = (why: string, more = ''): Error =>
     new FatalError(
-      `the slot ${name} ${why}, so changes after ${lsn} may be lost. ${RESET_ADVICE}${more}`,
+      `the slot ${name} ${why}, so changes after ${lsn} may be lost. ${POSTGRES_RESET_ADVICE}${more}`,
     );
   // Advise deleting the topics after a database restore. New LSNs can then be lower than those in
   // the topics, which would mislead sinks, because they order changes and truncations by LSN.
@@ -74,7 +74,7 @@ export function requireChangesFrom(
 }
 
 /** Begins a snapshot transaction and returns its LSN. With `name`, also creates a replication slot at that LSN. */
-export async function beginSnapshot(
+export async function beginPostgresSnapshot(
   replication: PostgresSession,
   name: string | undefined,
 ): Promise<string> {

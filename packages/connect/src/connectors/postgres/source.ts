@@ -13,33 +13,38 @@ import type {
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { parseSettings, booleanSetting, oneOrMore } from '../../pipeline/settings.ts';
-import { namedTargets } from '../../targets/targets.ts';
-import type { ResetPlan, ConnectorWithTargets } from '../../targets/targets.ts';
-import { PostgresCapture, STATUS_INTERVAL_MS } from './capture.ts';
+import { namedPipelineTargets } from '../../targets/targets.ts';
+import type { PipelineResetPlan, ConnectorWithTargets } from '../../targets/targets.ts';
+import { PostgresCapture, STANDBY_STATUS_INTERVAL_MS } from './capture.ts';
 import { describeTable, normalizeTableName } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { COMPARE_TIMEOUTS, compareTable } from './compare.ts';
+import { TABLE_COMPARE_TIMEOUT_FACTOR, compareTable } from './compare.ts';
 import { copyTable, estimateRows } from './copy.ts';
-import { envelopeFormat, tableTopicName } from './envelope.ts';
-import { keyNormalizersOf, usesOnePartition } from './equal-keys.ts';
+import { debeziumRowFormatter, tableTopicName } from './envelope.ts';
+import { keyNormalizersOf, tableNeedsSinglePartition } from './equal-keys.ts';
 import { DdlMonitor } from './ddl-monitor.ts';
-import { outboxFormat, requireOutbox } from './outbox.ts';
-import { WAL_POSITION_KEY, PositionTracker } from './positions.ts';
+import { outboxFormat, requireOutboxColumns } from './outbox.ts';
+import { WAL_POSITION_KEY, PostgresPositionTracker } from './positions.ts';
 import type { PostgresPosition } from './positions.ts';
 import {
   dropPublication,
   replicaIdentityWarning,
   ensurePublication,
   requireChildTablesCaptured,
-  requirePublishable,
+  requireTablePublishable,
 } from './publication.ts';
-import { replayAsEdits } from './replay.ts';
+import { replayChangesAsRowEdits } from './replay.ts';
 import { rowSampler } from './row-sample.ts';
 import type { TableSelection } from './selection.ts';
-import { CONNECTION_SETTINGS, SQLSTATE, PostgresSession, sqlStateOf } from './session.ts';
-import type { SessionOptions } from './session.ts';
-import { idleSlotWarnings, recordedSlot, requireOwnSlot, foreignSlotError } from './slot-owner.ts';
-import { RESET_ADVICE, describeSlot, requireReplication } from './slot.ts';
+import { POSTGRES_CONNECTION_SETTINGS, SQLSTATE, PostgresSession, sqlStateOf } from './session.ts';
+import type { PostgresSessionOptions } from './session.ts';
+import {
+  idleSlotWarnings,
+  recordedReplicationSlot,
+  requireOwnSlot,
+  foreignSlotError,
+} from './slot-owner.ts';
+import { POSTGRES_RESET_ADVICE, describeSlot, requireLogicalReplication } from './slot.ts';
 
 export const TEMPLATE = `# Copies tables, then follows their changes. PostgreSQL needs wal_level = logical.
 name: shop
@@ -56,7 +61,7 @@ source:
 
 const SETTINGS = z
   .strictObject({
-    ...CONNECTION_SETTINGS,
+    ...POSTGRES_CONNECTION_SETTINGS,
     tables: oneOrMore(z.string().min(1)).default([]),
     copy: booleanSetting.default(true),
     onAlter: z.enum(['stop', 'copy', 'ignore']).optional(),
@@ -85,7 +90,7 @@ export function create(
 
 class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
   readonly targets: ConnectorWithTargets['targets'];
-  readonly pollIntervalMs = STATUS_INTERVAL_MS;
+  readonly pollIntervalMs = STANDBY_STATUS_INTERVAL_MS;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
 
@@ -93,7 +98,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
     this.#settings = settings;
     this.#context = context;
     const tables = settings.tables.concat(settings.outboxTable ?? []);
-    this.targets = namedTargets(
+    this.targets = namedPipelineTargets(
       'reads',
       'table',
       tables.map((name) => normalizeTableName(name.replace(ONLY, ''))),
@@ -105,12 +110,12 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
     signal: AbortSignal,
     topics?: SourceTopics,
   ): AsyncIterable<SourceBatch<PostgresPosition>> {
-    for (const positions = new PositionTracker(stored); ;)
+    for (const positions = new PostgresPositionTracker(stored); ;)
       yield* this.#capture(positions, signal, topics);
   }
 
   async *#capture(
-    positions: PositionTracker,
+    positions: PostgresPositionTracker,
     signal: AbortSignal,
     topics: SourceTopics | undefined,
   ): AsyncIterable<SourceBatch<PostgresPosition>> {
@@ -150,7 +155,8 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
       );
       await ensurePublication(session, name, tables, 'ROLLBACK');
       const slot = await describeSlot(session, name);
-      if (slot?.isLost) throw new FatalError(`the slot ${name} was invalidated. ${RESET_ADVICE}`);
+      if (slot?.isLost)
+        throw new FatalError(`the slot ${name} was invalidated. ${POSTGRES_RESET_ADVICE}`);
       if (stored !== undefined) await requireOwnSlot(session, name, stored.get(WAL_POSITION_KEY));
       const found = [
         `the slot ${name} ${slot ? `keeps ${slot.retained} of the log` : 'does not exist; the first run creates it'}`,
@@ -162,7 +168,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
       const { logger } = this.#context;
       const inspector = new DdlMonitor(selection, {
         session,
-        positions: new PositionTracker(stored ?? new Map()),
+        positions: new PostgresPositionTracker(stored ?? new Map()),
         logger,
       });
       if (stored?.has(WAL_POSITION_KEY)) await inspector.inspect();
@@ -172,7 +178,7 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
           ([{ sql }, { cause }]) => `${sql} may need a new copy: ${cause}`,
         ),
         ...tables
-          .filter(usesOnePartition)
+          .filter(tableNeedsSinglePartition)
           .map(
             ({ sql }) =>
               `the records of ${sql} go to one partition, because only PostgreSQL can tell which of its keys are equal`,
@@ -202,10 +208,14 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
   planReset(
     positions: ReadonlyMap<string, PostgresPosition>,
     { dropUnrecorded }: { readonly dropUnrecorded: boolean },
-  ): Promise<ResetPlan> {
+  ): Promise<PipelineResetPlan> {
     const { slot } = this.#settings;
     return this.#session().use(undefined, async (session) => {
-      const recorded = await recordedSlot(session, slot, positions.get(WAL_POSITION_KEY));
+      const recorded = await recordedReplicationSlot(
+        session,
+        slot,
+        positions.get(WAL_POSITION_KEY),
+      );
       const names = [...new Set([recorded ?? slot, slot])];
       const deletes: string[] = [];
       for (const name of names) {
@@ -247,11 +257,11 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
     } as const;
     const differs: SourceVerification['differs'] = (kind, what) =>
       verification.differs(kinds[kind], what);
-    return this.#session({ timeout: timeout * COMPARE_TIMEOUTS }).use(
+    return this.#session({ timeout: timeout * TABLE_COMPARE_TIMEOUT_FACTOR }).use(
       verification.signal,
       async (session) => {
         for (const table of (await describeAll(session, tables)).tables) {
-          const edits = replayAsEdits(table, () =>
+          const edits = replayChangesAsRowEdits(table, () =>
             verification.read(tableTopicName(this.#context.name, table)),
           );
           for (const column of await compareTable(session, table, edits, {
@@ -264,20 +274,23 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
     );
   }
 
-  #session(options: Partial<SessionOptions> = {}): PostgresSession {
+  #session(options: Partial<PostgresSessionOptions> = {}): PostgresSession {
     return new PostgresSession({ ...this.#settings, ...options }, this.#context);
   }
 
-  async #select(session: PostgresSession, positions?: PositionTracker): Promise<TableSelection> {
+  async #select(
+    session: PostgresSession,
+    positions?: PostgresPositionTracker,
+  ): Promise<TableSelection> {
     const { outboxTable, outboxPrefix, copy, onAlter = copy ? 'stop' : 'ignore' } = this.#settings;
     const { name: pipeline, encodesKeys = false } = this.#context;
-    await requireReplication(session);
+    await requireLogicalReplication(session);
     const { tables, childless } = await describeAll(
       session,
       this.#settings.tables.concat(outboxTable ?? []),
     );
     for (const table of tables) {
-      await requirePublishable(session, table);
+      await requireTablePublishable(session, table);
       const twin = tables.find(
         (each) => tableTopicName(pipeline, each) === tableTopicName(pipeline, table),
       );
@@ -287,11 +300,11 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
         );
     }
     const outbox = outboxTable === undefined ? undefined : tables.at(-1);
-    if (outbox) requireOutbox(outbox);
+    if (outbox) requireOutboxColumns(outbox);
     const formatOf: TableSelection['formatOf'] = (table, layout = table) => {
       if (table.oid === outbox?.oid) return outboxFormat(layout);
       const isByValue = positions?.get(table.sql).isPartitionedByValue;
-      const format = envelopeFormat(
+      const format = debeziumRowFormatter(
         pipeline,
         layout,
         isByValue ? keyNormalizersOf(table) : undefined,

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { RefusedError } from '../../errors.ts';
 import { bufferOf, jsonOf } from '../../values.ts';
-import type { Column, ValueType } from './catalog.ts';
+import type { Column, PostgresValueType } from './catalog.ts';
 
 type ToJson = (text: string) => string;
 
@@ -10,7 +10,7 @@ const ARRAY_TOKEN = /[{}]|"([^"\\]*(?:\\.[^"\\]*)*)"|[^{},]+/gs;
 
 export const parseBytea = (bytea: string): Buffer => Buffer.from(bytea.slice('\\x'.length), 'hex');
 
-export function jsonWriter({ typeName, isArray }: ValueType): ToJson {
+export function postgresToJsonConverter({ typeName, isArray }: PostgresValueType): ToJson {
   const scalar = scalarWriter(typeName);
   if (!isArray) return scalar;
   const token = (text: string, inQuotes: string | undefined): string => {

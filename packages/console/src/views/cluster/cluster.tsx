@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Badge, Card, Page, Stats } from '../../components/layout.tsx';
@@ -8,9 +8,9 @@ import { formatCount, formatDuration, plural, formatTime } from '../../lib/forma
 import { BrokerMap } from './live-map.tsx';
 import { TrafficCharts } from './traffic.tsx';
 
-type Description = Output<'describeCluster'>;
+type Description = HttpRouteOutput<'describeCluster'>;
 
-export function Cluster(): VNode {
+export function ClusterPage(): VNode {
   const cluster = useQuery('describeCluster', {}, 1_000);
   const placement = useQuery('listPartitions', {}, 1_000);
   const activity = useQuery('describeActivity', {}, 2_000);
@@ -110,7 +110,7 @@ function ExpiryPause({ heldMs, untilMs }: NonNullable<Description['expiryPause']
   );
 }
 
-function Timeline({ events }: Pick<Output<'describeActivity'>, 'events'>): VNode {
+function Timeline({ events }: Pick<HttpRouteOutput<'describeActivity'>, 'events'>): VNode {
   if (events.length === 0)
     return (
       <EmptyState title="Nothing has happened yet">

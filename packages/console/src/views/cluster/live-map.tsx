@@ -1,7 +1,7 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
-import { SearchFilter, Toggle } from '../../components/fields.tsx';
+import { SearchFilter, UrlParamToggle } from '../../components/fields.tsx';
 import { Badge, Card } from '../../components/layout.tsx';
 import { formatBytes, plural, sum } from '../../lib/format.ts';
 import { REPLICA_ROLE_LABELS } from '../../lib/replicas.ts';
@@ -9,8 +9,8 @@ import { useParams } from '../../lib/router.ts';
 import { ReplicaGrid, type Replica } from './replica-grid.tsx';
 
 interface Props {
-  readonly cluster: Output<'describeCluster'>;
-  readonly topics: Output<'listPartitions'>['topics'];
+  readonly cluster: HttpRouteOutput<'describeCluster'>;
+  readonly topics: HttpRouteOutput<'listPartitions'>['topics'];
 }
 
 /** A box for each broker, with a square for each of its replicas. */
@@ -36,7 +36,7 @@ export function BrokerMap({ cluster, topics }: Props): VNode {
       title="Brokers and partitions"
       actions={
         <>
-          <Toggle label="Internal topics" param="internal" />
+          <UrlParamToggle label="Internal topics" param="internal" />
           <SearchFilter label="Filter topics" />
         </>
       }

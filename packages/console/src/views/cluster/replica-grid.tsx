@@ -4,7 +4,7 @@ import { formatCount } from '../../lib/format.ts';
 import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
 import { useStore } from '../../lib/store.ts';
-import { colorOf, theme } from '../../lib/theme.ts';
+import { themeColorOf, theme } from '../../lib/theme.ts';
 import { useWidth } from '../../lib/use-width.ts';
 
 const WANTED_HEIGHT = 150;
@@ -79,7 +79,7 @@ function draw(
   const side = pitch - Math.round(pitch / 7);
   const roles = replicas.map(({ placement }) => replicaRoleOf(placement, broker));
   for (const role of new Set(roles)) {
-    context.fillStyle = colorOf(role);
+    context.fillStyle = themeColorOf(role);
     context.beginPath();
     for (let at = roles.indexOf(role); at >= 0; at = roles.indexOf(role, at + 1)) {
       const [x, y] = [(at % columns) * pitch, Math.floor(at / columns) * pitch];

@@ -1,9 +1,9 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { Chart } from '../../components/chart.tsx';
 import { formatBytes, formatDuration, formatCompact, sum } from '../../lib/format.ts';
 
-type Sample = Output<'describeActivity'>['samples'][number];
+type Sample = HttpRouteOutput<'describeActivity'>['samples'][number];
 
 const POWERS_OF_TWO = Array.from({ length: 40 }, (_, power) => 2 ** power);
 

@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { groupRight } from '../../api/rights.ts';
@@ -18,12 +18,12 @@ import {
   lagStats,
   groupStatusLabel,
 } from './lag.tsx';
-import { REPORT_COLUMN } from './reports.tsx';
-import { ResetGroup } from './reset-group.tsx';
+import { MEMBER_REPORT_COLUMN } from './reports.tsx';
+import { ResetGroupDialog } from './reset-group.tsx';
 
-type Description = Output<'describeGroup'>;
+type Description = HttpRouteOutput<'describeGroup'>;
 
-export function Group({ name, tab }: { name: string; tab: string | undefined }): VNode {
+export function GroupPage({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeGroup', { group: name }, 2_000);
   const { data } = query;
   const hasMembers = (data?.members.length ?? 0) > 0;
@@ -39,7 +39,7 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
         <DeleteGroup group={name} />
       </DialogButton>
       <DialogButton label="Reset offsets" rights={[groupRight('read', name)]}>
-        <ResetGroup group={name} topics={topics} hasMembers={hasMembers} />
+        <ResetGroupDialog group={name} topics={topics} hasMembers={hasMembers} />
       </DialogButton>
     </>
   );
@@ -174,7 +174,7 @@ function Members({ members, partitions }: Description): VNode {
         ),
         column.figure('Joined', (row) => row.joinedMs, formatTime),
         column.figure('Silent for', (row) => row.silentMs, formatDuration),
-        REPORT_COLUMN,
+        MEMBER_REPORT_COLUMN,
       ]}
     />
   );

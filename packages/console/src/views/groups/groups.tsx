@@ -1,6 +1,6 @@
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
-import { Command } from '../../components/command.tsx';
+import { CommandSnippet } from '../../components/command.tsx';
 import { Badge, Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -9,7 +9,7 @@ import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from './lag.tsx';
 
 const TOPICS_SHOWN = 3;
 
-export function Groups(): VNode {
+export function GroupsPage(): VNode {
   return (
     <Page title="Groups">
       <WhenLoaded query={useQuery('listGroups', {})}>
@@ -22,7 +22,7 @@ export function Groups(): VNode {
               empty={
                 <EmptyState title="No groups to show">
                   A group appears when its first consumer joins:{' '}
-                  <Command>relevo consume TOPIC --group NAME</Command>
+                  <CommandSnippet>relevo consume TOPIC --group NAME</CommandSnippet>
                 </EmptyState>
               }
               columns={(column) => [

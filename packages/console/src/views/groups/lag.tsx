@@ -5,7 +5,7 @@ import {
   totalLag,
   type ReportedLag,
 } from '@relevo/domain/group-lag';
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { Chart } from '../../components/chart.tsx';
 import type { Column } from '../../components/columns.tsx';
@@ -17,24 +17,25 @@ import {
   formatCompact,
   formatTime,
   formatTrend,
-  UNKNOWN,
+  UNKNOWN_VALUE_TEXT,
 } from '../../lib/format.ts';
-import { problemCauseOf, ReportNotices } from './reports.tsx';
+import { problemCauseOf, MemberReportNotices } from './reports.tsx';
 
 export type GroupLag = Pick<
-  Output<'describeGroup'>,
+  HttpRouteOutput<'describeGroup'>,
   'partitions' | 'history' | 'lagPerSecond' | 'caughtUpInMs'
 >;
 
-type Members = Pick<Output<'describeGroup'>, 'members'>;
+type Members = Pick<HttpRouteOutput<'describeGroup'>, 'members'>;
 
 const PLACES_SHOWN = 3;
 
 export const totalLagOf = (partitions: GroupLag['partitions']): ReportedLag =>
   partitions.length === 0 ? {} : totalLag(partitions);
 
-export const lagCountText = (lag: ReportedLag): string => lagText(lag, formatCount) ?? UNKNOWN;
-const age = (lag: ReportedLag): string => lagTimeText(lag, formatDuration) ?? UNKNOWN;
+export const lagCountText = (lag: ReportedLag): string =>
+  lagText(lag, formatCount) ?? UNKNOWN_VALUE_TEXT;
+const age = (lag: ReportedLag): string => lagTimeText(lag, formatDuration) ?? UNKNOWN_VALUE_TEXT;
 
 export const LAG_COLUMN: Column<ReportedLag> = {
   title: 'Lag',
@@ -68,7 +69,7 @@ export function LagNotices({ partitions, members }: GroupLag & Members): VNode {
   const { stalls, uncommittedPartitions, unavailablePartitions } = totalLag(partitions);
   return (
     <>
-      <ReportNotices members={members} />
+      <MemberReportNotices members={members} />
       {blockingTransactions(partitions).map(
         ({ transactionalId: id, producerId, sinceMs, places }) => (
           <Notice tone="warning">

@@ -1,13 +1,13 @@
 /** Shows what the members of a group, or the workers of a queue, report about their progress. */
-import { problemText } from '@relevo/domain/reader-report';
-import type { Output } from '@relevo/http-api/api';
+import { consumerProblemText } from '@relevo/domain/reader-report';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import type { Column } from '../../components/columns.tsx';
 import { Notice } from '../../components/states.tsx';
 import { formatDuration, plural } from '../../lib/format.ts';
 import { recordPath } from '../../lib/router.ts';
 
-type Member = Pick<Output<'describeGroup'>['members'][number], 'memberId' | 'report'>;
+type Member = Pick<HttpRouteOutput<'describeGroup'>['members'][number], 'memberId' | 'report'>;
 type Problem = NonNullable<Member['report']>['problems'][number];
 
 /** The most members whose problems get a notice. The table of members has the causes of all. */
@@ -16,14 +16,14 @@ const NOTICES_MAX = 5;
 export const problemCauseOf = ({ report }: Member): string | undefined =>
   report?.problems[0]?.cause;
 
-export function ReportNotices({ members }: { members: readonly Member[] }): VNode {
+export function MemberReportNotices({ members }: { members: readonly Member[] }): VNode {
   return (
     <>
       {members
         .flatMap(({ memberId, report }) =>
           (report?.problems.slice(0, 1) ?? []).map((problem) => (
             <Notice key={memberId} tone="warning">
-              <code>{memberId}</code> is stalled, <ProblemText {...problem} />
+              <code>{memberId}</code> is stalled, <MemberProblemText {...problem} />
             </Notice>
           )),
         )
@@ -33,18 +33,18 @@ export function ReportNotices({ members }: { members: readonly Member[] }): VNod
 }
 
 /** Gives a problem's cause, age and place, with a link to its record. */
-export function ProblemText(problem: Problem): VNode {
+export function MemberProblemText(problem: Problem): VNode {
   const { cause, forMs, topic, partition, offset } = problem;
   const hasRecord = topic !== undefined && partition !== undefined && offset !== undefined;
   return (
     <>
-      <b>{cause}</b> for {formatDuration(forMs)}: {problemText(problem)}.{' '}
+      <b>{cause}</b> for {formatDuration(forMs)}: {consumerProblemText(problem)}.{' '}
       {hasRecord && <a href={recordPath({ topic, partition, offset })}>Show the record</a>}
     </>
   );
 }
 
-export const REPORT_COLUMN: Column<Member> = {
+export const MEMBER_REPORT_COLUMN: Column<Member> = {
   title: 'Reports',
   kind: 'prose',
   value: reportText,

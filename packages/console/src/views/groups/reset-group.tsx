@@ -1,5 +1,5 @@
 import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
-import type { Input, Output } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { callApi } from '../../api/call.ts';
@@ -15,7 +15,7 @@ import { Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatExactTime, plural, sum } from '../../lib/format.ts';
 
-type Plan = Output<'resetGroup'>;
+type Plan = HttpRouteOutput<'resetGroup'>;
 
 const TARGETS = [
   ['earliest', 'The oldest record'],
@@ -25,7 +25,7 @@ const TARGETS = [
   ['shiftBy', 'Back or ahead'],
 ] as const;
 
-export function ResetGroup({
+export function ResetGroupDialog({
   group,
   topics,
   hasMembers,
@@ -130,7 +130,7 @@ function Preview({ offsets }: Plan): VNode {
   );
 }
 
-function targetOf(fields: FormFields): Input<'resetGroup'>['to'] {
+function targetOf(fields: FormFields): HttpRouteInput<'resetGroup'>['to'] {
   const [target, value] = [fields('target'), fields('value')];
   if (target === 'earliest' || target === 'latest') return target;
   if (target === 'timestamp') return { timestamp: Date.parse(value) };

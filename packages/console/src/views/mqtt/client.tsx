@@ -1,4 +1,8 @@
-import { clientOriginText, totalLag, type MqttClientDetails } from '@relevo/domain/mqtt-clients';
+import {
+  clientOriginText,
+  totalMqttClientLag,
+  type MqttClientDetails,
+} from '@relevo/domain/mqtt-clients';
 import type { VNode } from 'preact';
 import { isNotFound, useQuery } from '../../api/use-query.ts';
 import { Card, Page, StateBadge, Stats } from '../../components/layout.tsx';
@@ -46,7 +50,7 @@ function Summary(client: MqttClientDetails): VNode {
       <Stats
         of={{
           [state === 'connected' ? 'Broker' : 'Last broker']: client.broker,
-          Lag: formatCount(totalLag(client)),
+          Lag: formatCount(totalMqttClientLag(client)),
           'In flight': formatCount(client.inFlight),
           'Session expiry': expirySeconds === 0 ? 'at once' : formatDuration(expirySeconds * 1000),
         }}

@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { SearchFilter } from '../../components/fields.tsx';
@@ -6,9 +6,9 @@ import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
 import { formatCount, plural, formatTime } from '../../lib/format.ts';
-import { pathTo, setParams, useParams } from '../../lib/router.ts';
+import { pathTo, setUrlParams, useParams } from '../../lib/router.ts';
 
-type List = Output<'listMqttClients'>;
+type List = HttpRouteOutput<'listMqttClients'>;
 
 /** Lists MQTT clients. There can be very many, so searching and paging happen on the brokers. */
 export function MqttClients(): VNode {
@@ -55,7 +55,7 @@ function Nobody({ listening, search }: { listening: boolean; search: string }): 
 function Rows({ clients, total, connected, isFirst }: List & { isFirst: boolean }): VNode {
   const rows = clients.slice(0, PAGE_ROWS);
   const isLast = rows.length === clients.length;
-  const turnTo = (page = ''): void => setParams({ page }, true);
+  const turnTo = (page = ''): void => setUrlParams({ page }, true);
   return (
     <>
       <Table

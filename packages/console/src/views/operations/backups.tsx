@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { clusterRight } from '../../api/rights.ts';
@@ -10,7 +10,7 @@ import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes, formatDuration, plural, sum, formatTime } from '../../lib/format.ts';
 
-type Status = Output<'describeArchive'>;
+type Status = HttpRouteOutput<'describeArchive'>;
 
 /** Restore points are refreshed rarely, because each listing costs requests to the object store. */
 const LIST_EVERY_MS = 60_000;
@@ -90,7 +90,7 @@ function stateOf({
   return isTiered ? 'tiered' : 'backup only';
 }
 
-function Points({ points, generation, problems }: Output<'listPoints'>): VNode {
+function Points({ points, generation, problems }: HttpRouteOutput<'listPoints'>): VNode {
   return (
     <>
       {problems.map((problem) => (

@@ -6,7 +6,7 @@ import { useQuery } from '../../api/use-query.ts';
 import { optionalNumber, Select } from '../../components/fields.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
 import { WhenLoaded } from '../../components/states.tsx';
-import { setParams, useParams } from '../../lib/router.ts';
+import { setUrlParams, useParams } from '../../lib/router.ts';
 
 export function BrokerSettings(): VNode {
   const chosen = useParams()('broker');
@@ -23,7 +23,7 @@ export function BrokerSettings(): VNode {
           label="Settings of"
           name="broker"
           value={chosen}
-          onChange={(id) => setParams({ broker: id })}
+          onChange={(id) => setUrlParams({ broker: id })}
           options={[
             ['', 'The whole cluster'],
             ...brokers.map(({ id }) => [String(id), `Broker ${id}`] as const),

@@ -1,7 +1,7 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
-import { Command } from '../../components/command.tsx';
+import { CommandSnippet } from '../../components/command.tsx';
 import { Badge, Card, StateBadge, Stats } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -11,10 +11,10 @@ import {
   formatDuration,
   plural,
   sum,
-  UNKNOWN,
+  UNKNOWN_VALUE_TEXT,
 } from '../../lib/format.ts';
 
-type Topic = Output<'describeMirror'>['topics'][number];
+type Topic = HttpRouteOutput<'describeMirror'>['topics'][number];
 
 const LIST_EVERY_MS = 10_000;
 const known = (lag: number): number | undefined => (lag < 0 ? undefined : lag);
@@ -22,8 +22,8 @@ const known = (lag: number): number | undefined => (lag < 0 ? undefined : lag);
 export function Mirrors(): VNode {
   const none = (
     <EmptyState title="No mirrors yet">
-      <Command>relevo mirror create</Command> copies topics from Kafka or Relevo, with their
-      offsets.
+      <CommandSnippet>relevo mirror create</CommandSnippet> copies topics from Kafka or Relevo, with
+      their offsets.
     </EmptyState>
   );
   return (
@@ -83,7 +83,7 @@ function Mirror({ name }: { name: string }): VNode {
 }
 
 function progressOf({ lag, state, partitions }: Topic): VNode | string {
-  if (lag < 0 || state === 'deleted' || state === 'stopped') return UNKNOWN;
+  if (lag < 0 || state === 'deleted' || state === 'stopped') return UNKNOWN_VALUE_TEXT;
   const copied = sum(partitions, (one) => one.endOffset - one.startOffset);
   return <progress aria-label="Copied" value={lag === 0 ? 1 : copied / (copied + lag)} />;
 }

@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { clusterRight } from '../../api/rights.ts';
@@ -11,7 +11,7 @@ import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes, formatCount, formatDuration, plural } from '../../lib/format.ts';
 
-type Plan = Output<'rebalance'>;
+type Plan = HttpRouteOutput<'rebalance'>;
 
 const BY_HAND = ['user', 'replication-factor'];
 
@@ -23,7 +23,7 @@ const moveColumns = <Row extends Omit<Plan['moves'][number], 'bytes'>>(
   column.prose('Reason', (row) => row.reason),
 ];
 
-export function Moves(): VNode {
+export function ReplicaMovesView(): VNode {
   const rights = [clusterRight('alter')];
   return (
     <WhenLoaded query={useQuery('listMoves', {}, 1_000)}>

@@ -6,9 +6,9 @@ import { Backups } from './backups.tsx';
 import { BrokerSettings } from './broker-settings.tsx';
 import { Brokers } from './brokers.tsx';
 import { Mirrors } from './mirrors.tsx';
-import { Moves } from './moves.tsx';
+import { ReplicaMovesView } from './moves.tsx';
 
-export function Operations({ tab }: { tab: string | undefined }): VNode {
+export function OperationsPage({ tab }: { tab: string | undefined }): VNode {
   return (
     <Page title="Operations">
       <Tabs
@@ -23,7 +23,7 @@ export function Operations({ tab }: { tab: string | undefined }): VNode {
           ),
           Reassignments: (
             <RequireRight right={clusterRight('describe')}>
-              <Moves />
+              <ReplicaMovesView />
             </RequireRight>
           ),
           Backups: (

@@ -1,14 +1,20 @@
-import { GROUP_SUFFIX, type PipelineStatus } from '@relevo/domain/pipeline-status';
+import { PIPELINE_GROUP_SUFFIX, type PipelineStatus } from '@relevo/domain/pipeline-status';
 import type { VNode } from 'preact';
 import { isNotFound } from '../../api/use-query.ts';
 import { Page, StateBadge, Stats } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { formatCount, formatDuration, sum, formatTime, UNKNOWN } from '../../lib/format.ts';
+import {
+  formatCount,
+  formatDuration,
+  sum,
+  formatTime,
+  UNKNOWN_VALUE_TEXT,
+} from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
-import { SnapshotProgress, lagText, problemText, usePipeline } from './status.tsx';
+import { SnapshotProgress, lagText, pipelineProblemText, usePipeline } from './status.tsx';
 
-export function Pipeline({ id }: { id: string }): VNode {
+export function PipelinePage({ id }: { id: string }): VNode {
   const query = usePipeline(id);
   return (
     <Page
@@ -17,7 +23,9 @@ export function Pipeline({ id }: { id: string }): VNode {
       query={query}
       status={query.data && <StateBadge name={query.data.state} />}
       actions={
-        query.data && <a href={pathTo('groups', id + GROUP_SUFFIX)}>Workers and rebalances</a>
+        query.data && (
+          <a href={pathTo('groups', id + PIPELINE_GROUP_SUFFIX)}>Workers and rebalances</a>
+        )
       }
     >
       {isNotFound(query) ? (
@@ -32,7 +40,7 @@ export function Pipeline({ id }: { id: string }): VNode {
 }
 
 function Tasks({
-  kind = UNKNOWN,
+  kind = UNKNOWN_VALUE_TEXT,
   state,
   workers,
   lag,
@@ -45,7 +53,7 @@ function Tasks({
       {state === 'lost' && (
         <Notice tone="bad">Its worker has died or hangs, and no other has taken over.</Notice>
       )}
-      {problem && <Notice tone="warning">It is held up: {problemText(problem)}</Notice>}
+      {problem && <Notice tone="warning">It is held up: {pipelineProblemText(problem)}</Notice>}
       {lastError && (
         <Notice tone={state === 'failed' ? 'bad' : 'warning'}>
           Last error, {formatTime(lastError.atMs)}: {lastError.message}
@@ -90,7 +98,7 @@ function Tasks({
           ),
           { ...column.figure('Lag', (row) => row.lag?.amount), cell: lagText },
           column.figure('Unfinished for', (row) => row.oldestUnfinishedMs, formatDuration),
-          column.text('Held up by', ({ problem: own }) => own && problemText(own)),
+          column.text('Held up by', ({ problem: own }) => own && pipelineProblemText(own)),
           column.figure('Records', (row) => row.records),
           column.figure('Dead letters', (row) => row.deadLetters),
           column.figure('Reported', (row) => row.atMs, formatTime),

@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column } from '../../components/columns.tsx';
-import { Command } from '../../components/command.tsx';
+import { CommandSnippet } from '../../components/command.tsx';
 import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -31,7 +31,8 @@ export function Pipelines(): VNode {
             rows={pipelineIds(topics.map(({ name }) => name))}
             empty={
               <EmptyState title="No pipelines to show">
-                A pipeline appears when <Command>relevo connect run</Command> first runs it.
+                A pipeline appears when <CommandSnippet>relevo connect run</CommandSnippet> first
+                runs it.
               </EmptyState>
             }
             columns={(column) => [

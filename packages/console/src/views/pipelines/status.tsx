@@ -1,24 +1,30 @@
 import {
-  GROUP_SUFFIX,
-  STATUS_REPEAT_MS,
-  STATUS_SUFFIX,
+  PIPELINE_GROUP_SUFFIX,
+  PIPELINE_STATUS_REPEAT_MS,
+  PIPELINE_STATUS_TOPIC_SUFFIX,
   pipelineStatus,
   type PipelineStatus,
 } from '@relevo/domain/pipeline-status';
 import { RECORDS_MAX } from '@relevo/http-api/limits';
 import type { VNode } from 'preact';
 import { groupRight, topicRight, useHasRight } from '../../api/rights.ts';
-import { isNotFound, useQuery, type Query } from '../../api/use-query.ts';
-import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../lib/format.ts';
+import { isNotFound, useQuery, type ApiQueryState } from '../../api/use-query.ts';
+import {
+  formatBytes,
+  formatCount,
+  formatDuration,
+  plural,
+  UNKNOWN_VALUE_TEXT,
+} from '../../lib/format.ts';
 
 /**
  * How many recent status records to read per pipeline task. Busy tasks write one each second and
  * idle tasks far fewer, so reading less could miss an idle task's latest status.
  */
-const REPORTS_PER_TASK = STATUS_REPEAT_MS / 1_000 + 5;
+const REPORTS_PER_TASK = PIPELINE_STATUS_REPEAT_MS / 1_000 + 5;
 
-export function usePipeline(id: string): Query<PipelineStatus> {
-  const [group, topic] = [id + GROUP_SUFFIX, id + STATUS_SUFFIX];
+export function usePipeline(id: string): ApiQueryState<PipelineStatus> {
+  const [group, topic] = [id + PIPELINE_GROUP_SUFFIX, id + PIPELINE_STATUS_TOPIC_SUFFIX];
   const may = [
     useHasRight(groupRight('describe', group)),
     useHasRight(topicRight('read', topic)),
@@ -39,12 +45,12 @@ export function usePipeline(id: string): Query<PipelineStatus> {
 }
 
 export function lagText({ lag }: Pick<PipelineStatus, 'lag'>): string {
-  if (lag === undefined) return UNKNOWN;
+  if (lag === undefined) return UNKNOWN_VALUE_TEXT;
   if (lag.unit === 'records') return (lag.isBound ? 'up to ' : '') + plural(lag.amount, 'record');
   return (lag.unit === 'ms' ? formatDuration : formatBytes)(lag.amount);
 }
 
-export const problemText = ({
+export const pipelineProblemText = ({
   message,
   cause,
   forMs,

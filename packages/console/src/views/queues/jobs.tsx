@@ -1,5 +1,5 @@
-import { LISTED_STATES } from '@relevo/domain/queue-headers';
-import type { ApiRecord, Input, Output } from '@relevo/http-api/api';
+import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
+import type { ApiRecord, HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { groupRight, topicRight } from '../../api/rights.ts';
@@ -12,9 +12,9 @@ import { InlineBytes } from '../../components/record-detail.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatTime } from '../../lib/format.ts';
-import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
+import { pathTo, recordPath, setUrlParams, useParams } from '../../lib/router.ts';
 
-type Job = Output<'peekJobs'>['jobs'][number];
+type Job = HttpRouteOutput<'peekJobs'>['jobs'][number];
 
 const JOBS_MAX = 1_000;
 
@@ -39,7 +39,7 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
 
 type Data = Pick<ApiRecord, 'key' | 'keyEncoding' | 'value' | 'valueEncoding' | 'valueError'>;
 
-export function dataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column<Row>[] {
+export function jobDataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column<Row>[] {
   const cellOf =
     (field: 'key' | 'value', lengthMax: number) =>
     (row: Row): VNode => {
@@ -65,7 +65,7 @@ export function dataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column
 export function Jobs({
   queue,
   partitions,
-}: { queue: string } & Pick<Output<'describeQueue'>, 'partitions'>): VNode {
+}: { queue: string } & Pick<HttpRouteOutput<'describeQueue'>, 'partitions'>): VNode {
   const param = useParams();
   const idOf = ({ topic, partition }: (typeof partitions)[number]): string =>
     `${topic}/${partition}`;
@@ -84,7 +84,7 @@ export function Jobs({
           label="Partition"
           name="partition"
           value={idOf(chosen)}
-          onChange={(partition) => setParams({ partition })}
+          onChange={(partition) => setUrlParams({ partition })}
           options={partitions.map((row) => [
             idOf(row),
             `${idOf(row)} (${formatCount(row.unfinished)})`,
@@ -94,8 +94,8 @@ export function Jobs({
           label="State"
           name="state"
           value={param('state')}
-          onChange={(state) => setParams({ state })}
-          options={[['', 'All unfinished'], ...LISTED_STATES]}
+          onChange={(state) => setUrlParams({ state })}
+          options={[['', 'All unfinished'], ...LISTABLE_JOB_STATES]}
         />
       </div>
       <RequireRight right={topicRight('read', chosen.topic)}>
@@ -105,7 +105,7 @@ export function Jobs({
   );
 }
 
-export function RetryJob(job: Input<'retryJob'>): VNode {
+export function RetryJob(job: HttpRouteInput<'retryJob'>): VNode {
   const run = async (): Promise<string> => {
     const { offset, isRepeat } = await callApi('retryJob', job);
     return `${isRepeat ? 'It was already retried' : 'It runs again'} at offset ${offset}.`;
@@ -124,7 +124,7 @@ export function RetryJob(job: Input<'retryJob'>): VNode {
 
 function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
   const param = useParams();
-  const state = LISTED_STATES.find((one) => one === param('state'));
+  const state = LISTABLE_JOB_STATES.find((one) => one === param('state'));
   return (
     <WhenLoaded
       query={useQuery('peekJobs', { ...at, state, limit: JOBS_MAX, preview: true, decode: true })}
@@ -147,7 +147,7 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
                 (row) => row.offset,
                 ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>,
               ),
-              ...dataColumns((row: Job) => row.preview),
+              ...jobDataColumns((row: Job) => row.preview),
               column.figure('Added', (row) => row.preview?.timestamp, formatTime),
               ...jobColumns(column),
               ...(state === 'failed'

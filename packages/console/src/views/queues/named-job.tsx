@@ -1,4 +1,4 @@
-import type { Input, Output } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { groupRight, topicRight } from '../../api/rights.ts';
@@ -7,7 +7,7 @@ import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Field, Select, useSubmit } from '../../components/fields.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { recordPath, setParams, useParams } from '../../lib/router.ts';
+import { recordPath, setUrlParams, useParams } from '../../lib/router.ts';
 import { jobColumns, RetryJob } from './jobs.tsx';
 
 const UNFINISHED = ['unknown', 'waiting', 'delayed', 'held'];
@@ -21,11 +21,11 @@ const CANCELLATIONS = {
 export function JobLookup({
   queue,
   partitions,
-}: { queue: string } & Pick<Output<'describeQueue'>, 'partitions'>): VNode {
+}: { queue: string } & Pick<HttpRouteOutput<'describeQueue'>, 'partitions'>): VNode {
   const param = useParams();
   const topics = [...new Set(partitions.map(({ topic }) => topic))];
   const [topic, jobId] = [topics.find((one) => one === param('topic')) ?? topics[0], param('name')];
-  const { onSubmit } = useSubmit((fields) => setParams({ name: fields('name') }));
+  const { onSubmit } = useSubmit((fields) => setUrlParams({ name: fields('name') }));
   if (topic === undefined)
     return (
       <EmptyState title="No jobs yet">They appear when a worker first asks for them.</EmptyState>
@@ -37,7 +37,7 @@ export function JobLookup({
           label="Topic"
           name="topic"
           value={topic}
-          onChange={(chosen) => setParams({ topic: chosen })}
+          onChange={(chosen) => setUrlParams({ topic: chosen })}
           options={topics}
         />
         <Field key={jobId} label="Name (jobId)" name="name" defaultValue={jobId} required />
@@ -87,7 +87,7 @@ function Found(name: { queue: string; topic: string; jobId: string }): VNode {
 }
 
 /** Cancels the job that is shown, even if another one has taken its name meanwhile. */
-function Cancel(job: Input<'cancelJob'>): VNode {
+function Cancel(job: HttpRouteInput<'cancelJob'>): VNode {
   const run = async (): Promise<string> => CANCELLATIONS[(await callApi('cancelJob', job)).outcome];
   return (
     <DialogButton label="Cancel the job" kind="danger" rights={[groupRight('read', job.queue)]}>

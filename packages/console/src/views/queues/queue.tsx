@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { groupRight, topicRight } from '../../api/rights.ts';
@@ -10,17 +10,22 @@ import { EmptyState, WhenLoaded, RequireRight, Notice } from '../../components/s
 import { Table } from '../../components/table.tsx';
 import { formatCount, plural, sum, formatTime } from '../../lib/format.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
-import { problemCauseOf, ProblemText, REPORT_COLUMN, ReportNotices } from '../groups/reports.tsx';
+import {
+  problemCauseOf,
+  MemberProblemText,
+  MEMBER_REPORT_COLUMN,
+  MemberReportNotices,
+} from '../groups/reports.tsx';
 import { DeadLetters } from '../topics/dead-letters.tsx';
 import { Jobs } from './jobs.tsx';
 import { JobLookup } from './named-job.tsx';
 import { DeadLetterBadge, QueueState } from './queues.tsx';
 
-type Description = Output<'describeQueue'>;
+type Description = HttpRouteOutput<'describeQueue'>;
 
 const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 
-export function Queue({ name, tab }: { name: string; tab: string | undefined }): VNode {
+export function QueuePage({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeQueue', { queue: name }, 2_000);
   const { data } = query;
   const isPaused = data?.settings.some(
@@ -63,7 +68,7 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
               </Notice>
             )}
             <Stalls {...queue} />
-            <ReportNotices members={queue.workers} />
+            <MemberReportNotices members={queue.workers} />
             {queue.deadLetters?.reason && (
               <Notice tone="warning">
                 Dead letters may be missing from the count: {queue.deadLetters.reason}.
@@ -125,7 +130,7 @@ function Stalls({ partitions }: Description): VNode {
           stall && (
             <Notice key={`${topic}-${partition}`} tone="warning">
               A partition hands out no jobs,{' '}
-              <ProblemText {...stall} topic={topic} partition={partition} />
+              <MemberProblemText {...stall} topic={topic} partition={partition} />
               <br />
               {stall.key !== undefined && (
                 <>
@@ -208,7 +213,7 @@ function Workers({ workers }: Description): VNode {
         column.text('Client', (row) => row.clientId),
         column.text('Host', (row) => row.host),
         column.prose('Topics', (row) => row.topics.join(', ')),
-        REPORT_COLUMN,
+        MEMBER_REPORT_COLUMN,
       ]}
     />
   );

@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { currentBroker } from '../../api/brokers.ts';
 import { useQuery } from '../../api/use-query.ts';
@@ -9,7 +9,7 @@ import { plural } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
 import { Schedules } from './schedules.tsx';
 
-type Listed = Output<'listQueues'>['queues'][number];
+type Listed = HttpRouteOutput<'listQueues'>['queues'][number];
 
 export function Queues(): VNode {
   return (

@@ -1,4 +1,4 @@
-import { timingText } from '@relevo/domain/schedules';
+import { scheduleTimingText } from '@relevo/domain/schedules';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { topicRight } from '../../api/rights.ts';
@@ -23,7 +23,7 @@ export function Schedules(): VNode | null {
             columns={(column) => [
               column.text('Name', (row) => row.name),
               column.text('Topic', (row) => row.topic),
-              column.text('When', timingText),
+              column.text('When', scheduleTimingText),
               column.figure('Next', (row) => row.nextMs, formatTime),
               column.text('Owner', (row) => row.owner),
               { title: 'Problem', kind: 'prose', cell: (row) => row.problem ?? row.warning },

@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
@@ -6,15 +6,15 @@ import { optionalNumber, Select } from '../../components/fields.tsx';
 import { Page, Stats } from '../../components/layout.tsx';
 import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { lineDiff } from '../../lib/line-diff.ts';
-import { schemaPath, setParams, useParams } from '../../lib/router.ts';
+import { schemaPath, setUrlParams, useParams } from '../../lib/router.ts';
 import { indentJson } from '../../lib/values.ts';
 
-type Described = Output<'describeSubject'>;
+type Described = HttpRouteOutput<'describeSubject'>;
 type Schema = Described['schema'];
 
 const TAGS = { ' ': 'span', '+': 'ins', '-': 'del' } as const;
 
-export function Subject({ name }: { name: string }): VNode {
+export function SchemaSubjectPage({ name }: { name: string }): VNode {
   const version = optionalNumber(useParams()('version'));
   return (
     <Page title={name} above={[['Schemas', '/registry']]}>
@@ -50,7 +50,7 @@ function Version({ subject, versions, schema, compatibility, mode }: Described):
           name="version"
           value={`${schema.version}`}
           options={options}
-          onChange={(version) => setParams({ version, base: '' }, true)}
+          onChange={(version) => setUrlParams({ version, base: '' }, true)}
         />
         <Select
           label="Compared with"
@@ -60,7 +60,7 @@ function Version({ subject, versions, schema, compatibility, mode }: Described):
             one,
             Number(one) === schema.version ? 'Nothing' : label,
           ])}
-          onChange={(chosen) => setParams({ base: chosen })}
+          onChange={(chosen) => setUrlParams({ base: chosen })}
         />
         <div class="actions">
           {schema.references.map((one) => (

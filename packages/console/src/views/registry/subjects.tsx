@@ -1,7 +1,7 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
-import { Command } from '../../components/command.tsx';
+import { CommandSnippet } from '../../components/command.tsx';
 import { Page } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
@@ -10,7 +10,7 @@ import { pathTo } from '../../lib/router.ts';
 /** The subjects are refreshed rarely, because each answer lists all their versions. */
 const REFRESH_MS = 10_000;
 
-export function Subjects(): VNode {
+export function SchemaSubjectsPage(): VNode {
   return (
     <Page title="Schemas">
       <WhenLoaded query={useQuery('listSubjects', {}, REFRESH_MS)}>
@@ -22,7 +22,7 @@ export function Subjects(): VNode {
 
 export function SubjectTable(props: {
   id?: string;
-  rows: Output<'listSubjects'>['subjects'];
+  rows: HttpRouteOutput<'listSubjects'>['subjects'];
 }): VNode {
   return (
     <Table
@@ -31,7 +31,7 @@ export function SubjectTable(props: {
       empty={
         <EmptyState title="No schemas to show">
           A typed producer registers its schema. You can also run{' '}
-          <Command>relevo schema register</Command>.
+          <CommandSnippet>relevo schema register</CommandSnippet>.
         </EmptyState>
       }
       columns={(column) => [

@@ -1,4 +1,9 @@
-import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES, type Acl } from '@relevo/base/rights';
+import {
+  ACL_ACTIONS,
+  ACL_CLUSTER_RESOURCE_NAME,
+  ACL_RESOURCE_TYPES,
+  type Acl,
+} from '@relevo/base/rights';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { callApi } from '../../api/call.ts';
@@ -10,7 +15,7 @@ import { Badge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 
-export function Rules(): VNode {
+export function AclRulesView(): VNode {
   const rights = [clusterRight('alter')];
   return (
     <WhenLoaded query={useQuery('describeSecurity', {})}>
@@ -68,7 +73,7 @@ function AddRule(): VNode {
       principal: fields('principal'),
       action: action as Acl['action'],
       type: type as Acl['type'],
-      name: type === 'cluster' ? CLUSTER_NAME : fields('name'),
+      name: type === 'cluster' ? ACL_CLUSTER_RESOURCE_NAME : fields('name'),
       host: fields('host') || '*',
       prefixed: fields('prefixed') !== '',
       deny: fields('effect') === 'deny',
@@ -92,9 +97,15 @@ function AddRule(): VNode {
           name="action"
           value={action}
           onChange={setAction}
-          options={ACTIONS}
+          options={ACL_ACTIONS}
         />
-        <Select label="On" name="type" value={type} onChange={setType} options={RESOURCE_TYPES} />
+        <Select
+          label="On"
+          name="type"
+          value={type}
+          onChange={setType}
+          options={ACL_RESOURCE_TYPES}
+        />
       </div>
       {type === 'mqttTopic' && (
         <Field

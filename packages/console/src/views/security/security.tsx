@@ -6,10 +6,10 @@ import { Badge, Page, Tabs } from '../../components/layout.tsx';
 import { RequireRight, Notice } from '../../components/states.tsx';
 import { AuditLog } from './audit-log.tsx';
 import { Roles } from './roles.tsx';
-import { Rules } from './rules.tsx';
+import { AclRulesView } from './rules.tsx';
 import { Users } from './users.tsx';
 
-export function Security({ tab }: { tab: string | undefined }): VNode {
+export function SecurityPage({ tab }: { tab: string | undefined }): VNode {
   const mode = useContext(SessionContext)?.aclMode;
   return (
     <Page
@@ -45,7 +45,7 @@ export function Security({ tab }: { tab: string | undefined }): VNode {
           ),
           ACLs: (
             <RequireRight right={clusterRight('describe')}>
-              <Rules />
+              <AclRulesView />
             </RequireRight>
           ),
           'Audit log': (

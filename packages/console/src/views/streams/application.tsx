@@ -1,13 +1,13 @@
-import { partitionEventTimes, type PartitionTime } from '@relevo/domain/stream-times';
+import { partitionEventTimes, type PartitionEventTime } from '@relevo/domain/stream-times';
 import {
   TOPOLOGY_SUFFIX,
-  addressOf,
-  applicationState,
+  streamMemberAddressOf,
+  streamApplicationState,
   parseTopology,
   topologyEpochOf,
   type StoredTopology,
 } from '@relevo/domain/stream-topology';
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { topicRight } from '../../api/rights.ts';
 import { isNotFound, useQuery } from '../../api/use-query.ts';
@@ -28,12 +28,12 @@ import {
 } from '../groups/lag.tsx';
 import { Topology } from './topology.tsx';
 
-type Group = GroupLag & Pick<Output<'describeGroup'>, 'state' | 'members'>;
+type Group = GroupLag & Pick<HttpRouteOutput<'describeGroup'>, 'state' | 'members'>;
 
 /** Stands in for the application's group before the first instance joins, and after the group is deleted. */
 const NO_GROUP: Group = { state: 'Empty', members: [], partitions: [], history: [] };
 
-export function Application({ id, tab }: { id: string; tab: string | undefined }): VNode {
+export function StreamApplicationPage({ id, tab }: { id: string; tab: string | undefined }): VNode {
   const query = useQuery('describeGroup', { group: id }, 2_000);
   const withTopology = (show: (topology: StoredTopology) => VNode): VNode => (
     <RequireRight right={topicRight('read', id + TOPOLOGY_SUFFIX)}>
@@ -51,7 +51,7 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
             name={groupStatusLabel({
               ...query.data,
               cause: memberProblemCause(query.data),
-              state: applicationState(query.data.state),
+              state: streamApplicationState(query.data.state),
             })}
           />
         )
@@ -119,7 +119,7 @@ function Stored({ id, show }: { id: string; show: (topology: StoredTopology) => 
   );
 }
 
-function Slowest({ times }: { times: readonly PartitionTime[] }): VNode | null {
+function Slowest({ times }: { times: readonly PartitionEventTime[] }): VNode | null {
   const [slowest] = times.toSorted((a, b) => (a.timeMs ?? -1) - (b.timeMs ?? -1));
   if (slowest === undefined) return null;
   const { topic, partition, timeMs, behindMs } = slowest;
@@ -132,7 +132,7 @@ function Slowest({ times }: { times: readonly PartitionTime[] }): VNode | null {
   );
 }
 
-function Times({ times }: { times: readonly PartitionTime[] }): VNode {
+function Times({ times }: { times: readonly PartitionEventTime[] }): VNode {
   return (
     <Table
       label="Event time"
@@ -172,7 +172,7 @@ function Instances({ members, partitions }: Group): VNode {
           ),
         ),
         column.text('Host', (row) => row.host),
-        column.text('Address', (row) => addressOf(row.memberId)),
+        column.text('Address', (row) => streamMemberAddressOf(row.memberId)),
         column.figure('Topology epoch', (row) => topologyEpochOf(row.memberId)),
         column.figure('Partitions', (row) => row.owned.length),
         LAG_COLUMN,

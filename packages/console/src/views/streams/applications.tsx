@@ -1,5 +1,5 @@
-import { applicationIds, applicationState } from '@relevo/domain/stream-topology';
-import type { Output } from '@relevo/http-api/api';
+import { streamApplicationIds, streamApplicationState } from '@relevo/domain/stream-topology';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Page, StateBadge } from '../../components/layout.tsx';
@@ -9,7 +9,7 @@ import { formatDuration, formatTrend } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
 import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from '../groups/lag.tsx';
 
-export function Applications(): VNode {
+export function StreamApplicationsPage(): VNode {
   const topics = useQuery('listTopics', {});
   const groups = useQuery('listGroups', {});
   const data = topics.data && groups.data && { ...topics.data, ...groups.data };
@@ -26,11 +26,11 @@ function List({
   topics,
   groups,
   missingBrokers,
-}: Output<'listTopics'> & Output<'listGroups'>): VNode {
-  const rows = applicationIds(topics.map(({ name }) => name)).map((id) => {
+}: HttpRouteOutput<'listTopics'> & HttpRouteOutput<'listGroups'>): VNode {
+  const rows = streamApplicationIds(topics.map(({ name }) => name)).map((id) => {
     const group = groups.find((each) => each.group === id);
     // An unlisted consumer group may still exist: its coordinator may be down, or ACLs may hide it.
-    return { ...group, id, state: group ? applicationState(group.state) : 'unknown' };
+    return { ...group, id, state: group ? streamApplicationState(group.state) : 'unknown' };
   });
   return (
     <>

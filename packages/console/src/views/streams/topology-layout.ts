@@ -6,7 +6,7 @@
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { sum } from '../../lib/format.ts';
 
-export const BOX_SIZE = { width: 216, height: 44 } as const;
+export const TOPOLOGY_BOX_SIZE = { width: 216, height: 44 } as const;
 const GAP = 24;
 
 interface Place {
@@ -17,14 +17,14 @@ interface Place {
   inputs: readonly Place[];
 }
 
-export interface Box extends Place {
+export interface TopologyBox extends Place {
   readonly kind: 'input' | 'repartition' | 'output' | 'late' | 'store' | 'step';
   readonly name: string;
   readonly detail?: string;
 }
 
 export interface TopologyLayout {
-  readonly boxes: readonly Box[];
+  readonly boxes: readonly TopologyBox[];
   /** The SVG path of each edge. */
   readonly edges: readonly string[];
   readonly left: number;
@@ -32,7 +32,8 @@ export interface TopologyLayout {
   readonly height: number;
 }
 
-export const boxTopOf = ({ row }: Place): number => GAP + row * (BOX_SIZE.height + GAP);
+export const topologyBoxTop = ({ row }: Place): number =>
+  GAP + row * (TOPOLOGY_BOX_SIZE.height + GAP);
 
 export function layOutTopology(topology: StoredTopology): TopologyLayout {
   const boxes = boxesOf(topology);
@@ -63,20 +64,20 @@ export function layOutTopology(topology: StoredTopology): TopologyLayout {
     edges,
     left,
     width: right - left,
-    height: GAP + rows.length * (BOX_SIZE.height + GAP),
+    height: GAP + rows.length * (TOPOLOGY_BOX_SIZE.height + GAP),
   };
 }
 
 /** Converts a stream topology into diagram boxes, inputs first. Sources and sinks are drawn as their topics. */
-function boxesOf({ steps, internalTopics }: StoredTopology): Box[] {
-  const boxes: Box[] = [];
-  const add = (box: Pick<Box, 'kind' | 'name' | 'detail' | 'inputs'>): Box => {
+function boxesOf({ steps, internalTopics }: StoredTopology): TopologyBox[] {
+  const boxes: TopologyBox[] = [];
+  const add = (box: Pick<TopologyBox, 'kind' | 'name' | 'detail' | 'inputs'>): TopologyBox => {
     const row = Math.max(0, ...box.inputs.map((input) => input.row + 1));
-    const placed = { ...box, row, x: 0, width: BOX_SIZE.width };
+    const placed = { ...box, row, x: 0, width: TOPOLOGY_BOX_SIZE.width };
     boxes.push(placed);
     return placed;
   };
-  const ofStep: Box[] = [];
+  const ofStep: TopologyBox[] = [];
   for (const { label, reads, writes, store, ...step } of steps) {
     const inputs = step.inputs.flatMap((input) => ofStep[input] ?? []);
     if (reads !== undefined) {
@@ -109,7 +110,7 @@ function spread(row: readonly Place[]): void {
 }
 
 function pathOf(from: Place, to: Place): string {
-  const y = boxTopOf(from) + BOX_SIZE.height;
+  const y = topologyBoxTop(from) + TOPOLOGY_BOX_SIZE.height;
   const [before] = from.width === 0 ? from.inputs : [];
   const start = before === undefined ? `M${from.x} ${y}` : `${pathOf(before, from)}V${y}`;
   return `${start}C${from.x} ${y + GAP * 0.7} ${to.x} ${y} ${to.x} ${y + GAP * 0.75}V${y + GAP}`;

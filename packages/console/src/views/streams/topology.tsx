@@ -2,7 +2,12 @@ import type { StoredTopology } from '@relevo/domain/stream-topology';
 import type { VNode } from 'preact';
 import { pathTo } from '../../lib/router.ts';
 import { totalLagOf, lagCountText, type GroupLag } from '../groups/lag.tsx';
-import { BOX_SIZE, layOutTopology, boxTopOf, type Box } from './topology-layout.ts';
+import {
+  TOPOLOGY_BOX_SIZE,
+  layOutTopology,
+  topologyBoxTop,
+  type TopologyBox,
+} from './topology-layout.ts';
 
 type Partitions = GroupLag['partitions'];
 
@@ -24,7 +29,11 @@ export function Topology({
           <path d={edge} marker-end="url(#arrow)" />
         ))}
         {boxes.map((box) => (
-          <foreignObject x={box.x - BOX_SIZE.width / 2} y={boxTopOf(box)} {...BOX_SIZE}>
+          <foreignObject
+            x={box.x - TOPOLOGY_BOX_SIZE.width / 2}
+            y={topologyBoxTop(box)}
+            {...TOPOLOGY_BOX_SIZE}
+          >
             <Content box={box} partitions={partitions} />
           </foreignObject>
         ))}
@@ -37,7 +46,7 @@ function Content({
   box: { kind, name, detail },
   partitions,
 }: {
-  box: Box;
+  box: TopologyBox;
   partitions: Partitions;
 }): VNode {
   if (kind === 'step' || kind === 'store') {

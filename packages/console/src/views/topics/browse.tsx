@@ -1,14 +1,14 @@
-import type { Input, Output } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { currentBroker } from '../../api/brokers.ts';
 import { refreshQueries, useQuery } from '../../api/use-query.ts';
-import { Toggle, useSubmit } from '../../components/fields.tsx';
+import { UrlParamToggle, useSubmit } from '../../components/fields.tsx';
 import { RecordList } from '../../components/record-list.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { plural } from '../../lib/format.ts';
-import { setParams, useParams } from '../../lib/router.ts';
+import { setUrlParams, useParams } from '../../lib/router.ts';
 import { LiveRecords } from './live.tsx';
-import { RangeFields, rangeOf, rangeParams } from './range.tsx';
+import { RecordRangeFields, recordRangeOf, recordRangeUrlParams } from './range.tsx';
 import { ExportRecords, KeyFormat, SkippedRecordsNotice } from './record-tools.tsx';
 import { SearchResults } from './search-results.tsx';
 
@@ -22,7 +22,7 @@ export function BrowseRecords({
   partitions: number;
 }): VNode {
   const param = useParams();
-  const { from, until, partitions } = rangeOf(param);
+  const { from, until, partitions } = recordRangeOf(param);
   const isLive = param('live') !== '';
   const chosen = partitions?.length || total;
   // At least two offsets per partition are read, because the last may be a transaction marker.
@@ -31,23 +31,23 @@ export function BrowseRecords({
   const page = { ...input, limit: PAGE_RECORDS, cursor: param('cursor') || undefined };
   const range = JSON.stringify([from, until, partitions]);
   const { onSubmit } = useSubmit((fields) => {
-    setParams({ ...rangeParams(fields), live: '', cursor: '' });
+    setUrlParams({ ...recordRangeUrlParams(fields), live: '', cursor: '' });
     refreshQueries();
   });
   return (
     <>
       <div class="card">
         <form class="toolbar" onSubmit={onSubmit}>
-          <RangeFields key={range} usual="Newest" />
+          <RecordRangeFields key={range} usual="Newest" />
           <KeyFormat />
-          <Toggle label="Do not decode" param="stored" />
+          <UrlParamToggle label="Do not decode" param="stored" />
           <button>Show</button>
           <div class="actions">
             <button
               type="button"
               aria-pressed={isLive}
               onClick={() =>
-                setParams({ live: isLive ? '' : 'on', from: '', until: '', cursor: '' })
+                setUrlParams({ live: isLive ? '' : 'on', from: '', until: '', cursor: '' })
               }
             >
               Follow live
@@ -71,7 +71,7 @@ export function BrowseRecords({
   );
 }
 
-function Newest({ input }: { input: Input<'readNewestRecords'> }): VNode {
+function Newest({ input }: { input: HttpRouteInput<'readNewestRecords'> }): VNode {
   return (
     <WhenLoaded query={useQuery('readNewestRecords', input, 0)}>
       {(page) => (
@@ -81,7 +81,7 @@ function Newest({ input }: { input: Input<'readNewestRecords'> }): VNode {
   );
 }
 
-function Oldest({ input }: { input: Input<'readRecords'> }): VNode {
+function Oldest({ input }: { input: HttpRouteInput<'readRecords'> }): VNode {
   return (
     <WhenLoaded query={useQuery('readRecords', input, 0)}>
       {({ records, skipped = [], cursor, atEnd }) => (
@@ -98,7 +98,7 @@ function Oldest({ input }: { input: Input<'readRecords'> }): VNode {
   );
 }
 
-interface PageProps extends Output<'readNewestRecords'> {
+interface PageProps extends HttpRouteOutput<'readNewestRecords'> {
   readonly topic: string;
   readonly order: string;
   readonly more: string;

@@ -15,7 +15,7 @@ const SECTIONS = {
 /** The consumers are refreshed rarely, because each answer describes all groups of the topic. */
 const REFRESH_MS = 10_000;
 
-export function Consumers({ topic }: { topic: string }): VNode {
+export function TopicConsumersView({ topic }: { topic: string }): VNode {
   return (
     <WhenLoaded query={useQuery('listConsumers', { topic }, REFRESH_MS)}>
       {({ consumers, notes }) => (

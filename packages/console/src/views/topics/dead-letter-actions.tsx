@@ -1,5 +1,5 @@
 import type { Right } from '@relevo/base/rights';
-import type { Input, Output } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { describeRight, groupRight, topicRight, useHasRight } from '../../api/rights.ts';
@@ -9,10 +9,10 @@ import { EmptyState, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { plural, sum } from '../../lib/format.ts';
 
-type Outcome = Output<'redriveDeadLetters'>;
+type Outcome = HttpRouteOutput<'redriveDeadLetters'>;
 
 interface Chosen {
-  readonly selection: Input<'redriveDeadLetters'>;
+  readonly selection: HttpRouteInput<'redriveDeadLetters'>;
   readonly what: string;
 }
 

@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { refreshQueries, useQuery } from '../../api/use-query.ts';
 import { Field, Select, useSubmit } from '../../components/fields.tsx';
@@ -6,11 +6,11 @@ import { Card } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
 import { formatCount, plural, formatTime } from '../../lib/format.ts';
-import { recordPath, setParams, useParams } from '../../lib/router.ts';
-import { dataColumns } from '../queues/jobs.tsx';
+import { recordPath, setUrlParams, useParams } from '../../lib/router.ts';
+import { jobDataColumns } from '../queues/jobs.tsx';
 import { DeadLetterActions } from './dead-letter-actions.tsx';
 
-type Summary = Output<'listDeadLetters'>;
+type Summary = HttpRouteOutput<'listDeadLetters'>;
 
 interface Scope {
   readonly topic: string;
@@ -24,7 +24,7 @@ const ERROR_LENGTH_MAX = 120;
 
 const nameOf = (group: string): string => group || 'consumers without a group';
 const choose = (params: Readonly<Record<string, string>>): void =>
-  setParams({ error: '', cursor: '', ...params }, true);
+  setUrlParams({ error: '', cursor: '', ...params }, true);
 
 /** The dead letters in a topic: those of one queue or group, or of all. */
 export function DeadLetters({ topic, group }: { topic: string; group?: string }): VNode {
@@ -153,8 +153,8 @@ function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VN
   const next = query.data?.cursor;
   const paging = (
     <>
-      {cursor && <button onClick={() => setParams({ cursor: '' }, true)}>First page</button>}
-      {next && <button onClick={() => setParams({ cursor: next }, true)}>Next page</button>}
+      {cursor && <button onClick={() => setUrlParams({ cursor: '' }, true)}>First page</button>}
+      {next && <button onClick={() => setUrlParams({ cursor: next }, true)}>Next page</button>}
     </>
   );
   return (
@@ -175,7 +175,7 @@ function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VN
                   </a>
                 ),
               },
-              ...dataColumns((row: (typeof letters)[number]) => row),
+              ...jobDataColumns((row: (typeof letters)[number]) => row),
               column.prose('Error', ({ error }) =>
                 error.length > ERROR_LENGTH_MAX ? `${error.slice(0, ERROR_LENGTH_MAX)}…` : error,
               ),

@@ -1,4 +1,4 @@
-import type { ApiRecord, Input } from '@relevo/http-api/api';
+import type { ApiRecord, HttpRouteInput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { asError } from '../../api/call.ts';
@@ -12,7 +12,7 @@ const KEPT_MAX = 200;
 /** New records are rendered in batches at this interval, so that a busy topic cannot freeze the page. */
 const RENDER_EVERY_MS = 250;
 
-export function LiveRecords({ input }: { input: Input<'followRecords'> }): VNode {
+export function LiveRecords({ input }: { input: HttpRouteInput<'followRecords'> }): VNode {
   const [records, setRecords] = useState<readonly ApiRecord[]>([]);
   const [frozen, setFrozen] = useState<readonly ApiRecord[] | undefined>(undefined);
   const [isConnected, onConnected] = useState(false);

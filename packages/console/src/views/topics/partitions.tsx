@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { clusterRight, topicRight } from '../../api/rights.ts';
@@ -13,7 +13,7 @@ import { ThrottleField, throttleBytesOf } from '../operations/moves.tsx';
 export function Partitions({
   topic,
   partitions,
-}: { topic: string } & Pick<Output<'describeTopic'>, 'partitions'>): VNode {
+}: { topic: string } & Pick<HttpRouteOutput<'describeTopic'>, 'partitions'>): VNode {
   return (
     <Table
       label="Partitions"

@@ -12,7 +12,7 @@ import { formatExactTime } from '../../lib/format.ts';
 import { useParams } from '../../lib/router.ts';
 
 /** The form fields that select a range of records. `usual` is the label of the default start. */
-export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
+export function RecordRangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
   const param = useParams();
   const from = param('from');
   const given = kindOf(from);
@@ -62,7 +62,7 @@ export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
   );
 }
 
-export const rangeParams = (fields: FormFields): Record<string, string> => ({
+export const recordRangeUrlParams = (fields: FormFields): Record<string, string> => ({
   from: fields('time')
     ? new Date(fields('time')).toISOString()
     : fields('offset') || fields('start'),
@@ -70,7 +70,7 @@ export const rangeParams = (fields: FormFields): Record<string, string> => ({
   partitions: parseNumbers(fields('partitions')).join(','),
 });
 
-export const rangeOf = (
+export const recordRangeOf = (
   param: FormFields,
 ): { from: string | undefined; until: string | undefined; partitions: number[] | undefined } => ({
   from: param('from') || undefined,

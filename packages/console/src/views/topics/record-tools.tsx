@@ -1,16 +1,17 @@
 /** The controls around a list of records: notices about skipped records, the key format, and export. */
-import type { ApiRecord, Output } from '@relevo/http-api/api';
+import type { ApiRecord, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { Select } from '../../components/fields.tsx';
 import { download } from '../../components/record-detail.tsx';
 import { plural } from '../../lib/format.ts';
 import { recordsAsCsv, recordsAsJson } from '../../lib/record-export.ts';
-import { setParams, useParams } from '../../lib/router.ts';
+import { setUrlParams, useParams } from '../../lib/router.ts';
 
-type Parts = Output<'searchRecords'>['skipped'];
+type Parts = HttpRouteOutput<'searchRecords'>['skipped'];
 
 /** Whether skipped records deserve a warning. Aborted ones do not, as no read_committed consumer gets them. */
-export const hasGaps = (parts: Parts): boolean => parts.some(({ reason }) => reason !== 'aborted');
+export const hasNotableSkippedRecords = (parts: Parts): boolean =>
+  parts.some(({ reason }) => reason !== 'aborted');
 
 export function SkippedRecordsNotice({
   title,
@@ -21,7 +22,11 @@ export function SkippedRecordsNotice({
 }): VNode | null {
   if (parts.length === 0) return null;
   return (
-    <div class={`skipped notice ${hasGaps(parts) ? 'warning' : 'info'}`} role="status" tabIndex={0}>
+    <div
+      class={`skipped notice ${hasNotableSkippedRecords(parts) ? 'warning' : 'info'}`}
+      role="status"
+      tabIndex={0}
+    >
       <b>{title}</b>
       {parts.map(({ partition, from, to, detail }) => (
         <div>
@@ -39,7 +44,7 @@ export function KeyFormat(): VNode {
       label="Show keys as"
       name="keys"
       value={useParams()('keys')}
-      onChange={(keys) => setParams({ keys })}
+      onChange={(keys) => setUrlParams({ keys })}
       options={[
         ['', 'Detected'],
         ['typed', 'Integer or UUID'],

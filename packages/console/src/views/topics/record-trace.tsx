@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { refreshQueries, useQuery } from '../../api/use-query.ts';
 import { Field, useSubmit } from '../../components/fields.tsx';
@@ -7,9 +7,9 @@ import { RecordDetail } from '../../components/record-detail.tsx';
 import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { jobColumns } from '../queues/jobs.tsx';
-import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
+import { pathTo, recordPath, setUrlParams, useParams } from '../../lib/router.ts';
 
-type Trace = Output<'traceRecord'>;
+type Trace = HttpRouteOutput<'traceRecord'>;
 
 const TRANSACTIONS = {
   open: 'Readers of committed records wait until it ends.',
@@ -31,7 +31,7 @@ export function RecordTrace(at: { topic: string; partition: number; offset: numb
     },
     0,
   );
-  const { onSubmit } = useSubmit((fields) => setParams({ 'dead-letters': fields('topic') }));
+  const { onSubmit } = useSubmit((fields) => setUrlParams({ 'dead-letters': fields('topic') }));
   return (
     <Page
       title={`Partition ${at.partition}, offset ${at.offset}`}

@@ -1,4 +1,4 @@
-import type { Input, Output } from '@relevo/http-api/api';
+import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { asError, callApi } from '../../api/call.ts';
@@ -7,21 +7,21 @@ import { RecordList } from '../../components/record-list.tsx';
 import { EmptyState, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes, plural, sum } from '../../lib/format.ts';
-import { ExportRecords, hasGaps, SkippedRecordsNotice } from './record-tools.tsx';
+import { ExportRecords, hasNotableSkippedRecords, SkippedRecordsNotice } from './record-tools.tsx';
 
-type Found = Output<'searchRecords'>;
+type Found = HttpRouteOutput<'searchRecords'>;
 
 /** A search pauses after this many matches or requests, until the user continues it. */
 const STEP_MATCHES = 100;
 const STEP_REQUESTS = 30;
 
-export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNode {
+export function SearchResults({ input }: { input: HttpRouteInput<'searchRecords'> }): VNode {
   const { found, error, isRunning, setRunning } = useSearch(input);
   const { records = [], covered = [], skipped = [], scannedBytes = 0, celErrors = 0 } = found ?? {};
   const isComplete = found !== undefined && found.cursor === undefined;
   const share = found ? coveredShare(found) : 0;
   const decodeErrors = found?.decodeErrors ?? 0;
-  const isPartial = hasGaps(skipped) || celErrors > 0 || decodeErrors > 0;
+  const isPartial = hasNotableSkippedRecords(skipped) || celErrors > 0 || decodeErrors > 0;
   return (
     <>
       {error && <Notice tone="bad">{error}</Notice>}
@@ -112,7 +112,7 @@ interface Progress {
   readonly setRunning: (isRunning: boolean) => void;
 }
 
-function useSearch(input: Input<'searchRecords'>): Progress {
+function useSearch(input: HttpRouteInput<'searchRecords'>): Progress {
   const [found, setFound] = useState<Found | undefined>(undefined);
   const [error, setError] = useState('');
   const [isRunning, setRunning] = useState(true);

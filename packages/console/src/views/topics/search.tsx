@@ -1,22 +1,22 @@
-import type { Input } from '@relevo/http-api/api';
+import type { HttpRouteInput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { Checkbox, Field, Toggle, useSubmit } from '../../components/fields.tsx';
+import { Checkbox, Field, UrlParamToggle, useSubmit } from '../../components/fields.tsx';
 import { EmptyState } from '../../components/states.tsx';
-import { setParams, useParams } from '../../lib/router.ts';
-import { RangeFields, rangeOf, rangeParams } from './range.tsx';
+import { setUrlParams, useParams } from '../../lib/router.ts';
+import { RecordRangeFields, recordRangeOf, recordRangeUrlParams } from './range.tsx';
 import { KeyFormat } from './record-tools.tsx';
 import { SearchResults } from './search-results.tsx';
 
 const FILTERS = ['text', 'key', 'field', 'header', 'cel'];
 
-export function Search({ topic }: { topic: string }): VNode {
+export function RecordSearchView({ topic }: { topic: string }): VNode {
   const param = useParams();
   const [round, setRound] = useState(0);
   const { onSubmit } = useSubmit((fields) => {
-    setParams(
+    setUrlParams(
       {
-        ...rangeParams(fields),
+        ...recordRangeUrlParams(fields),
         ...Object.fromEntries([...FILTERS, 'case'].map((name) => [name, fields(name)])),
       },
       true,
@@ -25,9 +25,9 @@ export function Search({ topic }: { topic: string }): VNode {
   });
   const [headerKey = '', headerValue] = param('header').split(/=(.*)/s);
   const [path = '', value = ''] = param('field').split(/\s*==?\s*(.*)/s);
-  const input: Input<'searchRecords'> = {
+  const input: HttpRouteInput<'searchRecords'> = {
     topic,
-    ...rangeOf(param),
+    ...recordRangeOf(param),
     text: param('text') || undefined,
     ignoreCase: param('case') === '',
     key: param('key') || undefined,
@@ -83,9 +83,9 @@ export function Search({ topic }: { topic: string }): VNode {
           hint="It can use key, typedKey (a decoded key, binary integer or UUID), value (decoded, or parsed if it is JSON), text, headers, partition, offset and timestamp. Put double() or int() around numbers that are shown in quotes."
         />
         <div class="toolbar">
-          <RangeFields key={JSON.stringify(rangeOf(param))} usual="Oldest" />
+          <RecordRangeFields key={JSON.stringify(recordRangeOf(param))} usual="Oldest" />
           <KeyFormat />
-          <Toggle label="Do not decode" param="stored" />
+          <UrlParamToggle label="Do not decode" param="stored" />
           <Checkbox label="Match case" name="case" defaultChecked={param('case') !== ''} />
           <div class="actions">
             <button class="primary">Search</button>

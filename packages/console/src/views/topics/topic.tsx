@@ -1,4 +1,4 @@
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { clusterRight, topicRight } from '../../api/rights.ts';
@@ -11,15 +11,15 @@ import { formatCount } from '../../lib/format.ts';
 import { replicationFactorOf } from '../../lib/replicas.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
 import { BrowseRecords } from './browse.tsx';
-import { Consumers } from './consumers.tsx';
+import { TopicConsumersView } from './consumers.tsx';
 import { DeadLetters } from './dead-letters.tsx';
 import { Partitions } from './partitions.tsx';
 import { TopicSchemas } from './schemas.tsx';
-import { Search } from './search.tsx';
-import { recordsText, sizeText, TopicHealth } from './topics.tsx';
+import { RecordSearchView } from './search.tsx';
+import { topicRecordCountText, topicSizeText, TopicHealth } from './topics.tsx';
 import { WriteRecord } from './write-record.tsx';
 
-export function Topic({ name, tab }: { name: string; tab: string | undefined }): VNode {
+export function TopicPage({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeTopic', { topic: name });
   const { partitions = [], internal = false, mirror } = query.data ?? {};
   const obstacle = internal && 'The brokers manage this topic.';
@@ -88,12 +88,12 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
                 ),
                 Search: (
                   <RequireRight right={read}>
-                    <Search topic={name} />
+                    <RecordSearchView topic={name} />
                   </RequireRight>
                 ),
                 Schemas: <TopicSchemas topic={name} />,
                 Partitions: <Partitions topic={name} partitions={partitions} />,
-                Consumers: <Consumers topic={name} />,
+                Consumers: <TopicConsumersView topic={name} />,
                 'Dead letters': (
                   <RequireRight right={read}>
                     <DeadLetters topic={name} />
@@ -118,12 +118,12 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
   );
 }
 
-function Figures({ partitions, ...totals }: Output<'describeTopic'>): VNode {
+function Figures({ partitions, ...totals }: HttpRouteOutput<'describeTopic'>): VNode {
   return (
     <Stats
       of={{
-        Records: recordsText(totals),
-        Size: sizeText(totals),
+        Records: topicRecordCountText(totals),
+        Size: topicSizeText(totals),
         Partitions: formatCount(partitions.length),
         Replicas: formatCount(partitions[0] && replicationFactorOf(partitions[0])),
       }}

@@ -8,15 +8,15 @@ import {
   Field,
   optionalNumber,
   parseNameValuePairs,
-  Toggle,
+  UrlParamToggle,
   type FormFields,
 } from '../../components/fields.tsx';
 import { Badge, Page } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { formatBytes, formatCount, UNKNOWN } from '../../lib/format.ts';
+import { formatBytes, formatCount, UNKNOWN_VALUE_TEXT } from '../../lib/format.ts';
 import { navigate, pathTo, useParams } from '../../lib/router.ts';
-import { apiValue, withUnit } from '../../lib/setting-values.ts';
+import { settingValueForApi, settingUnitSuffix } from '../../lib/setting-values.ts';
 import { DeletedTopics } from './deleted-topics.tsx';
 
 export function Topics(): VNode {
@@ -35,7 +35,7 @@ export function Topics(): VNode {
           <Table
             label="Topics"
             rows={topics.filter(({ internal }) => showsInternal || !internal)}
-            tools={<Toggle label="Internal topics" param="internal" />}
+            tools={<UrlParamToggle label="Internal topics" param="internal" />}
             empty={
               <EmptyState title="No topics to show">
                 A topic is a log of records. Choose "Create topic" to make one.
@@ -50,8 +50,8 @@ export function Topics(): VNode {
               ),
               column.figure('Partitions', (row) => row.partitions),
               column.figure('Replicas', (row) => row.replicationFactor),
-              { ...column.figure('Records', (row) => row.records), cell: recordsText },
-              { ...column.figure('Size', (row) => row.sizeBytes), cell: sizeText },
+              { ...column.figure('Records', (row) => row.records), cell: topicRecordCountText },
+              { ...column.figure('Size', (row) => row.sizeBytes), cell: topicSizeText },
             ]}
           />
         )}
@@ -61,11 +61,17 @@ export function Topics(): VNode {
   );
 }
 
-export const recordsText = ({ records, isUpperBound, uncountedPartitions }: TopicTotals): string =>
-  uncountedPartitions > 0 ? UNKNOWN : `${isUpperBound ? 'up to ' : ''}${formatCount(records)}`;
+export const topicRecordCountText = ({
+  records,
+  isUpperBound,
+  uncountedPartitions,
+}: TopicTotals): string =>
+  uncountedPartitions > 0
+    ? UNKNOWN_VALUE_TEXT
+    : `${isUpperBound ? 'up to ' : ''}${formatCount(records)}`;
 
-export const sizeText = ({ sizeBytes, uncountedPartitions }: TopicTotals): string =>
-  uncountedPartitions > 0 ? UNKNOWN : formatBytes(sizeBytes);
+export const topicSizeText = ({ sizeBytes, uncountedPartitions }: TopicTotals): string =>
+  uncountedPartitions > 0 ? UNKNOWN_VALUE_TEXT : formatBytes(sizeBytes);
 
 export function TopicHealth({
   offline,
@@ -84,7 +90,7 @@ function CreateTopic(): VNode {
   const run = async (fields: FormFields): Promise<DialogOutcome> => {
     const name = fields('name');
     const settings = parseNameValuePairs(fields('settings')).map(
-      ([setting, typed]) => [setting, apiValue(setting, typed)] as const,
+      ([setting, typed]) => [setting, settingValueForApi(setting, typed)] as const,
     );
     const right = topicRight('create', name);
     const { allowed } = await callApi('checkRights', { rights: [right, clusterRight('create')] });
@@ -97,7 +103,7 @@ function CreateTopic(): VNode {
     });
     navigate(pathTo('topics', name));
     const understood = settings.map(([setting, value]) =>
-      ` ${setting}=${value} ${withUnit(setting, value)}`.trimEnd(),
+      ` ${setting}=${value} ${settingUnitSuffix(setting, value)}`.trimEnd(),
     );
     return { done: `Created ${name}.${understood.join(',')}`, warnings };
   };

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Command } from '../../components/command.tsx';
+import { CommandSnippet } from '../../components/command.tsx';
 import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
@@ -53,7 +53,8 @@ export function Transactions(): VNode {
             <p>
               <small>
                 If a blocking transaction is missing here, you may not describe it, or no
-                coordinator knows it: see <Command>relevo transaction find-hanging</Command>.
+                coordinator knows it: see{' '}
+                <CommandSnippet>relevo transaction find-hanging</CommandSnippet>.
               </small>
             </p>
           </>

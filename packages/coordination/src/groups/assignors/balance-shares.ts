@@ -3,10 +3,10 @@
  * than member B, A gives one to B. If B reads none of A's topics, A gives one to some member C, and
  * C gives another to B. Each round makes the counts more equal, so the loop ends.
  */
-import type { MemberShare } from './share.ts';
+import type { MemberPartitionShare } from './share.ts';
 
-export function balanceShares(shares: readonly MemberShare[]): void {
-  const readers = new Map<string, MemberShare[]>();
+export function balanceMemberAssignments(shares: readonly MemberPartitionShare[]): void {
+  const readers = new Map<string, MemberPartitionShare[]>();
   for (const share of shares) {
     for (const topicId of share.member.topics) {
       const others = readers.get(topicId);
@@ -41,20 +41,23 @@ export function balanceShares(shares: readonly MemberShare[]): void {
 /** One link in a chain of transfers: a member hands a partition of this topic to `to`. */
 interface Step {
   readonly topicId: string;
-  readonly to: MemberShare;
+  readonly to: MemberPartitionShare;
 }
 
 /**
  * Moves a partition to the member `poor` from a member that has at least two more, if necessary
  * through a chain of other members. Prefers the shortest chain, then the most loaded donor.
  */
-function takeOne(poor: MemberShare, readers: ReadonlyMap<string, readonly MemberShare[]>): boolean {
-  const steps = new Map<MemberShare, Step>();
+function takeOne(
+  poor: MemberPartitionShare,
+  readers: ReadonlyMap<string, readonly MemberPartitionShare[]>,
+): boolean {
+  const steps = new Map<MemberPartitionShare, Step>();
   const searched = new Set<string>();
-  let frontier: MemberShare[] = [poor];
+  let frontier: MemberPartitionShare[] = [poor];
   while (frontier.length > 0) {
-    const next: MemberShare[] = [];
-    let richest: MemberShare | undefined;
+    const next: MemberPartitionShare[] = [];
+    let richest: MemberPartitionShare | undefined;
     for (const to of frontier) {
       for (const topicId of to.member.topics) {
         if (searched.has(topicId)) continue;
@@ -76,7 +79,10 @@ function takeOne(poor: MemberShare, readers: ReadonlyMap<string, readonly Member
   return false;
 }
 
-function passOn(richest: MemberShare, steps: ReadonlyMap<MemberShare, Step>): void {
+function passOn(
+  richest: MemberPartitionShare,
+  steps: ReadonlyMap<MemberPartitionShare, Step>,
+): void {
   let from = richest;
   for (let step = steps.get(from); step !== undefined; step = steps.get(from)) {
     const partition = [...(from.partitions.get(step.topicId) ?? [])].at(-1);

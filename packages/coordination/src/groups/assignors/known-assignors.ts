@@ -1,5 +1,5 @@
 import type { Assignor } from './assignor.ts';
-import { withNewestTopology } from './newest-topology.ts';
+import { withNewestTopologyMembers } from './newest-topology.ts';
 import { rangeAssignor } from './range.ts';
 import { uniformAssignor } from './uniform.ts';
 
@@ -8,5 +8,5 @@ export const DEFAULT_ASSIGNOR = 'uniform';
 /** The server-side assignors, by the name that members ask for. */
 export const ASSIGNORS: ReadonlyMap<string, Assignor> = new Map([
   [DEFAULT_ASSIGNOR, uniformAssignor],
-  ['range', (input) => rangeAssignor(withNewestTopology(input))],
+  ['range', (input) => rangeAssignor(withNewestTopologyMembers(input))],
 ]);

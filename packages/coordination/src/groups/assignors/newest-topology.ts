@@ -6,7 +6,7 @@
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { AssignorInput } from './assignor.ts';
 
-export function withNewestTopology({ members, topics }: AssignorInput): AssignorInput {
+export function withNewestTopologyMembers({ members, topics }: AssignorInput): AssignorInput {
   const newest = members.reduce((most, { id }) => Math.max(most, topologyEpochOf(id)), 0);
   return { members: members.filter(({ id }) => topologyEpochOf(id) === newest), topics };
 }

@@ -3,12 +3,12 @@ import { addPartition } from '../partitions.ts';
 import type { CatalogTopic } from '../topic-catalog.ts';
 import type { AssignorMember } from './assignor.ts';
 
-export interface Place {
+export interface AssignablePartition {
   readonly topicId: string;
   readonly partition: number;
 }
 
-export class MemberShare {
+export class MemberPartitionShare {
   readonly member: AssignorMember;
   readonly partitions: Map<string, Set<number>> = new Map();
   count = 0;
@@ -17,25 +17,28 @@ export class MemberShare {
     this.member = member;
   }
 
-  add({ topicId, partition }: Place): void {
+  add({ topicId, partition }: AssignablePartition): void {
     addPartition(this.partitions, topicId, partition);
     this.count++;
   }
 
-  remove({ topicId, partition }: Place): void {
+  remove({ topicId, partition }: AssignablePartition): void {
     const numbers = this.partitions.get(topicId);
     if (numbers?.delete(partition) !== true) return;
     this.count--;
     if (numbers.size === 0) this.partitions.delete(topicId);
   }
 
-  isNear({ topicId, partition }: Place, topics: ReadonlyMap<string, CatalogTopic>): boolean {
+  isNear(
+    { topicId, partition }: AssignablePartition,
+    topics: ReadonlyMap<string, CatalogTopic>,
+  ): boolean {
     const { rack } = this.member;
     return rack !== undefined && topics.get(topicId)?.racks(partition).includes(rack) === true;
   }
 
   /** Removes and returns the member's partitions beyond `quota`. It prefers to keep those replicated in its rack. */
-  takeBeyondQuota(quota: number, topics: ReadonlyMap<string, CatalogTopic>): Place[] {
+  takeBeyondQuota(quota: number, topics: ReadonlyMap<string, CatalogTopic>): AssignablePartition[] {
     if (this.count <= quota) return [];
     const places = [...this.partitions].flatMap(([topicId, numbers]) =>
       [...numbers].map((partition, rank) => {

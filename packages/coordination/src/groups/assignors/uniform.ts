@@ -7,12 +7,12 @@ import type { Partitions } from '../partitions.ts';
 import { addPartition } from '../partitions.ts';
 import type { CatalogTopic } from '../topic-catalog.ts';
 import type { AssignorInput, AssignorMember } from './assignor.ts';
-import { balanceShares } from './balance-shares.ts';
-import type { Place } from './share.ts';
-import { MemberShare } from './share.ts';
+import { balanceMemberAssignments } from './balance-shares.ts';
+import type { AssignablePartition } from './share.ts';
+import { MemberPartitionShare } from './share.ts';
 
 export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Partitions> {
-  const shares = input.members.map((member) => new MemberShare(member));
+  const shares = input.members.map((member) => new MemberPartitionShare(member));
   const free = keepPrevious(shares, input.topics);
   if (readSameTopics(input.members)) {
     const quotas = setQuotas(shares, input.topics);
@@ -21,7 +21,7 @@ export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Parti
     handOut(free, (share) => (quotas.get(share) ?? 0) - share.count, shares, input.topics);
   } else {
     handOutToReaders(free, shares, input.topics);
-    balanceShares(shares);
+    balanceMemberAssignments(shares);
   }
   const assigned = shares.filter(({ count }) => count > 0);
   return new Map(assigned.map(({ member, partitions }) => [member.id, partitions]));
@@ -29,9 +29,9 @@ export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Parti
 
 /** Lets members keep their previous partitions that still exist and are subscribed. Returns the unassigned rest. */
 function keepPrevious(
-  shares: readonly MemberShare[],
+  shares: readonly MemberPartitionShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
-): Place[] {
+): AssignablePartition[] {
   const kept = new Map<string, Set<number>>();
   for (const share of shares) {
     for (const [topicId, numbers] of share.member.previous) {
@@ -45,7 +45,7 @@ function keepPrevious(
       }
     }
   }
-  const free: Place[] = [];
+  const free: AssignablePartition[] = [];
   for (const { topicId, partitionCount } of topics.values()) {
     const taken = kept.get(topicId);
     for (let partition = 0; partition < partitionCount; partition++) {
@@ -66,9 +66,9 @@ function readSameTopics(members: readonly AssignorMember[]): boolean {
 
 /** Returns each member's target partition count. In an uneven split, those that own the most now get one extra. */
 function setQuotas(
-  shares: readonly MemberShare[],
+  shares: readonly MemberPartitionShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
-): ReadonlyMap<MemberShare, number> {
+): ReadonlyMap<MemberPartitionShare, number> {
   let total = 0;
   for (const { partitionCount } of topics.values()) total += partitionCount;
   const equal = Math.floor(total / shares.length);
@@ -79,12 +79,12 @@ function setQuotas(
 
 /** Assigns partitions round-robin to the members that need more, preferring members in a replica's rack. */
 function handOut(
-  places: readonly Place[],
-  roomOf: (share: MemberShare) => number,
-  shares: readonly MemberShare[],
+  places: readonly AssignablePartition[],
+  roomOf: (share: MemberPartitionShare) => number,
+  shares: readonly MemberPartitionShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): void {
-  const far: Place[] = [];
+  const far: AssignablePartition[] = [];
   const racksOfMembers = new Set(shares.flatMap(({ member }) => member.rack ?? []));
   const turns = new Map<string, Turns>();
   for (const rack of racksOfMembers) {
@@ -93,7 +93,7 @@ function handOut(
   }
   for (const place of places) {
     const racks = turns.size === 0 ? [] : (topics.get(place.topicId)?.racks(place.partition) ?? []);
-    let taker: MemberShare | undefined;
+    let taker: MemberPartitionShare | undefined;
     for (const rack of racks) taker ??= turns.get(rack)?.next();
     if (taker === undefined) far.push(place);
     else taker.add(place);
@@ -103,16 +103,19 @@ function handOut(
 }
 
 class Turns {
-  readonly #roomOf: (share: MemberShare) => number;
-  #shares: readonly MemberShare[];
+  readonly #roomOf: (share: MemberPartitionShare) => number;
+  #shares: readonly MemberPartitionShare[];
   #next = 0;
 
-  constructor(shares: readonly MemberShare[], roomOf: (share: MemberShare) => number) {
+  constructor(
+    shares: readonly MemberPartitionShare[],
+    roomOf: (share: MemberPartitionShare) => number,
+  ) {
     this.#shares = shares;
     this.#roomOf = roomOf;
   }
 
-  next(): MemberShare | undefined {
+  next(): MemberPartitionShare | undefined {
     while (this.#shares.length > 0) {
       for (; this.#next < this.#shares.length; this.#next++) {
         const share = this.#shares[this.#next];
@@ -129,20 +132,21 @@ class Turns {
 
 /** Gives each partition to its least loaded subscriber, starting with the topics that have few subscribers. */
 function handOutToReaders(
-  places: readonly Place[],
-  shares: readonly MemberShare[],
+  places: readonly AssignablePartition[],
+  shares: readonly MemberPartitionShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): void {
-  const readers = new Map<string, MemberShare[]>();
+  const readers = new Map<string, MemberPartitionShare[]>();
   for (const topicId of topics.keys()) {
     readers.set(
       topicId,
       shares.filter(({ member }) => member.topics.has(topicId)),
     );
   }
-  const readersOf = (place: Place): readonly MemberShare[] => readers.get(place.topicId) ?? [];
+  const readersOf = (place: AssignablePartition): readonly MemberPartitionShare[] =>
+    readers.get(place.topicId) ?? [];
   for (const place of places.toSorted((a, b) => readersOf(a).length - readersOf(b).length)) {
-    let best: MemberShare | undefined;
+    let best: MemberPartitionShare | undefined;
     for (const share of readersOf(place)) {
       const isBetter =
         best === undefined ||

@@ -1,6 +1,6 @@
 import { ApiError } from '@relevo/base/errors';
 import type { CLUSTER_ROUTES } from '@relevo/http-api/routes/cluster';
-import { settingsIn } from '../call.ts';
+import { settingValuesAsText } from '../call.ts';
 import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 
 export const clusterHandlers = ({
@@ -29,7 +29,7 @@ export const clusterHandlers = ({
     settings: await overview.settings(caller, broker),
   }),
   alterSettings: ({ broker, set, unset }, { caller }) =>
-    brokerSettings.alter(caller, broker, { set: settingsIn(set), unset }, false),
+    brokerSettings.alter(caller, broker, { set: settingValuesAsText(set), unset }, false),
   listMoves: (_, { caller }) => moves.list(caller, []),
   movePartition: async ({ bytesPerSecond, ...move }, { caller }) => {
     const [outcome] = await moves.alter(caller, {

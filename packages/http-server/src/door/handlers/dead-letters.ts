@@ -1,4 +1,4 @@
-import { errorIdOf } from '@relevo/client-core/work/dead-letter';
+import { deadLetterErrorId } from '@relevo/client-core/work/dead-letter';
 import type { DEAD_LETTER_ROUTES } from '@relevo/http-api/routes/dead-letters';
 import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 import { toApiRecord } from '../record-bodies.ts';
@@ -17,7 +17,7 @@ export const deadLetterHandlers = ({
         ...toApiRecord(record, input),
         origin: letter,
         error: letter.error,
-        errorId: errorIdOf(letter),
+        errorId: deadLetterErrorId(letter),
         attempts: letter.attempts,
       })),
       cursor: next && DEAD_LETTER_CURSOR.write(next),

@@ -1,12 +1,12 @@
 import { totalLag } from '@relevo/domain/group-lag';
-import type { ResetTarget } from '@relevo/groups/reset-plan';
+import type { OffsetResetTarget } from '@relevo/groups/reset-plan';
 import type { CheckedInput } from '@relevo/http-api/api';
 import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
-import { looksLikeSeconds } from '@relevo/http-api/time';
+import { timestampLooksLikeSeconds } from '@relevo/http-api/time';
 import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
-import { TAKE_TOKEN } from '../tokens.ts';
+import { TAKEN_RECORDS_TOKEN } from '../tokens.ts';
 
 export const groupHandlers = ({
   admin,
@@ -25,12 +25,12 @@ export const groupHandlers = ({
     } = (await groupTakes.take(caller, { ...input, signal, reservation })) ?? {};
     return {
       records: records.map((record) => toApiRecord(record, input)),
-      token: taken && TAKE_TOKEN.write(taken),
+      token: taken && TAKEN_RECORDS_TOKEN.write(taken),
       skipped: skipped.length > 0 ? skipped : undefined,
     };
   },
   commitRecords: async ({ group, token }, { caller }) => {
-    const taken = TAKE_TOKEN.read(token);
+    const taken = TAKEN_RECORDS_TOKEN.read(token);
     if (taken.group !== group)
       throw invalidRequestError(`the token belongs to the group "${taken.group}": commit it there`);
     await groupTakes.commit(caller, taken);
@@ -75,7 +75,7 @@ export const groupHandlers = ({
   },
   resetGroup: async (input, { caller, signal, warnings }) => {
     const to = targetOf(input.to);
-    if (to.kind === 'time' && looksLikeSeconds(to.timestampMs))
+    if (to.kind === 'time' && timestampLooksLikeSeconds(to.timestampMs))
       warnings.add(
         `to: timestamps are in milliseconds, so this one is in 1970; if it is in seconds, write ${to.timestampMs * 1000}`,
       );
@@ -91,7 +91,7 @@ export const groupHandlers = ({
   deleteGroup: ({ group }, { caller, signal }) => groupChanges.deleteGroup(caller, group, signal),
 });
 
-function targetOf(to: CheckedInput<'resetGroup'>['to']): ResetTarget {
+function targetOf(to: CheckedInput<'resetGroup'>['to']): OffsetResetTarget {
   if (typeof to === 'string') return { kind: to };
   if ('offset' in to) return { kind: 'offset', offset: to.offset };
   if ('offsets' in to)

@@ -6,16 +6,16 @@ import { originalJobName } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
-import type { ApiRecord, CheckedInput, Output } from '@relevo/http-api/api';
+import type { ApiRecord, CheckedInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { QUEUE_ROUTES } from '@relevo/http-api/routes/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { JobQuery } from '@relevo/queues/names/job-calls';
 import { readRecordsAtOffsets } from '../../inspection/job-records.ts';
-import { settingsIn } from '../call.ts';
+import { settingValuesAsText } from '../call.ts';
 import type { HttpCall, RouteHandlers, HttpDoorDeps } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
-import { JOB_TOKEN } from '../tokens.ts';
+import { JOB_LOCK_TOKEN } from '../tokens.ts';
 
 /**
  * Characters of a job's key or value that a preview shows. This is a multiple of 4, so that base64
@@ -25,7 +25,7 @@ const PREVIEW_LENGTH = 256;
 const FINAL_STATES: readonly JobStatus['state'][] = ['accepted', 'failed', 'done'];
 const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 
-type Preview = Output<'peekJobs'>['jobs'][number]['preview'];
+type Preview = HttpRouteOutput<'peekJobs'>['jobs'][number]['preview'];
 
 export function queueHandlers(deps: HttpDoorDeps): RouteHandlers<typeof QUEUE_ROUTES> {
   const { jobTakes, jobCalls, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
@@ -33,7 +33,7 @@ export function queueHandlers(deps: HttpDoorDeps): RouteHandlers<typeof QUEUE_RO
     { queue, token }: Readonly<Record<'queue' | 'token', string>>,
     { caller }: HttpCall,
     action: JobAction,
-  ): Promise<void> => jobTakes.acknowledge(caller, queue, JOB_TOKEN.read(token), action);
+  ): Promise<void> => jobTakes.acknowledge(caller, queue, JOB_LOCK_TOKEN.read(token), action);
   return {
     takeJobs: async (input, { caller, signal, reservation }) => {
       const jobs = await jobTakes.take(caller, {
@@ -44,7 +44,7 @@ export function queueHandlers(deps: HttpDoorDeps): RouteHandlers<typeof QUEUE_RO
       });
       return {
         jobs: jobs.map(({ record, lock, attempt, lockMs }) => ({
-          token: JOB_TOKEN.write(lock),
+          token: JOB_LOCK_TOKEN.write(lock),
           attempt,
           lockMs,
           origin: originalJobName({ ...record, topic: input.topic }),
@@ -128,7 +128,10 @@ export function queueHandlers(deps: HttpDoorDeps): RouteHandlers<typeof QUEUE_RO
       };
     },
     alterQueueSettings: async ({ queue, set, unset }, { caller }) => {
-      const settings = await queues.alter(caller, queue, () => ({ set: settingsIn(set), unset }));
+      const settings = await queues.alter(caller, queue, () => ({
+        set: settingValuesAsText(set),
+        unset,
+      }));
       return { settings, ...warned(settings.flatMap(({ warning }) => warning ?? [])) };
     },
     deleteQueue: ({ queue }, { caller, signal }) =>
@@ -152,7 +155,7 @@ function askedJob(input: CheckedInput<'cancelJob'>): JobQuery {
 
 export const jobToJson = (
   job: JobStatus & { readonly offset: number },
-): Output<'peekJobs'>['jobs'][number] => ({
+): HttpRouteOutput<'peekJobs'>['jobs'][number] => ({
   ...job,
   attempts: job.deliveryCount,
   holder: job.member,

@@ -3,30 +3,30 @@ import { timeFormatHint } from '@relevo/http-api/time';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
 import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import type { Topic } from '@relevo/services/core/topic-metadata-service';
-import type { PageStart } from '../../stateless/record-pager.ts';
+import type { RecordPageStart } from '../../stateless/record-pager.ts';
 import type { HttpCall, HttpDoorDeps } from '../call.ts';
-import { parseLastCount, parseStart } from '../tokens.ts';
+import { parseLastRecordsCount, parseReadStart } from '../tokens.ts';
 
 /** A start time may be this far ahead without a warning, because clocks and zones differ. */
 const AHEAD_MS_MAX = 24 * 3_600_000;
 
-export interface ReadStart {
+export interface TopicReadStart {
   readonly topic: Topic;
   readonly from: string;
-  /** The ranges that begin at `parseStart(from)`. */
+  /** The ranges that begin at `parseReadStart(from)`. */
   readonly ranges: readonly OffsetRange[];
   readonly upTo: ReadIsolation;
 }
 
 /** Returns the ranges to read. For `from=-N`, each is narrowed to its last N records. */
-export async function rangesToRead(
+export async function offsetRangesToRead(
   { newestRecords, clock }: HttpDoorDeps,
-  { topic, from, ranges, upTo }: ReadStart,
+  { topic, from, ranges, upTo }: TopicReadStart,
   { warnings }: HttpCall,
 ): Promise<readonly OffsetRange[]> {
-  const count = parseLastCount(from);
+  const count = parseLastRecordsCount(from);
   if (count === undefined) {
-    const slip = slipIn(parseStart(from), ranges, clock.wallMs());
+    const slip = slipIn(parseReadStart(from), ranges, clock.wallMs());
     if (slip !== undefined) warnings.add(`from: ${slip}`);
     return ranges;
   }
@@ -39,7 +39,7 @@ export async function rangesToRead(
 }
 
 function slipIn(
-  start: PageStart,
+  start: RecordPageStart,
   ranges: readonly OffsetRange[],
   nowMs: number,
 ): string | undefined {

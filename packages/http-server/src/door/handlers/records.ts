@@ -1,20 +1,26 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import type { ApiRecord, CheckedInput, Output } from '@relevo/http-api/api';
+import type { ApiRecord, CheckedInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { CURSOR_PARTITIONS_MAX, RECORDS_MAX } from '@relevo/http-api/limits';
 import type { RECORD_ROUTES } from '@relevo/http-api/routes/records';
 import type { SkippedRange } from '@relevo/node/peers/calls/search';
 import { alreadyDeletedRange } from '../../stateless/record-pager.ts';
-import type { PageRequest } from '../../stateless/record-pager.ts';
+import type { RecordPageRequest } from '../../stateless/record-pager.ts';
 import { mergeSkippedRanges } from '../../stateless/skipped.ts';
 import { warningsField } from '../call.ts';
-import type { HttpCall, RouteHandlers, HttpDoorDeps, StreamEvent } from '../call.ts';
+import type { HttpCall, RouteHandlers, HttpDoorDeps, ServerSentStreamEvent } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
-import { SEARCH_CURSOR, parseCursor, encodeCursor, parseEndTime, parseStart } from '../tokens.ts';
-import type { Cursor } from '../tokens.ts';
+import {
+  SEARCH_CURSOR,
+  parseCursor,
+  encodeCursor,
+  parseEndTime,
+  parseReadStart,
+} from '../tokens.ts';
+import type { TopicReadCursor } from '../tokens.ts';
 import { jobToJson } from './queues.ts';
-import { rangesToRead } from './read-start.ts';
+import { offsetRangesToRead } from './read-start.ts';
 import { writeRecords } from './write-records.ts';
 
 /** How often an idle event stream sends a keep-alive and looks for new partitions. */
@@ -25,7 +31,7 @@ const RESUME_CHECK_MS = 100;
 const BEYOND_ANY_LOG = 10 ** 15 - 1;
 
 type Reading = CheckedInput<'followRecords'>;
-type Place = Cursor & Omit<PageRequest, 'limit' | 'waitMs'>;
+type Place = TopicReadCursor & Omit<RecordPageRequest, 'limit' | 'waitMs'>;
 
 export const recordHandlers = (deps: HttpDoorDeps): RouteHandlers<typeof RECORD_ROUTES> => ({
   writeRecords: (input, call) => writeRecords(deps, input, call),
@@ -74,14 +80,14 @@ async function searchRecords(
   deps: HttpDoorDeps,
   input: CheckedInput<'searchRecords'>,
   call: HttpCall,
-): Promise<Output<'searchRecords'>> {
+): Promise<HttpRouteOutput<'searchRecords'>> {
   const { pages, search } = deps;
   const { caller, reservation } = call;
   const { key, header, text, field, ignoreCase, cel, limit, budgetMs } = input;
   const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, before?.topicId);
   const from = before?.from ?? String(input.from);
-  const [start, beforeMs] = [parseStart(from), parseEndTime(input.until)];
+  const [start, beforeMs] = [parseReadStart(from), parseEndTime(input.until)];
   const isPeriod = beforeMs !== undefined && typeof start === 'object' && 'timestampMs' in start;
   if (isPeriod && beforeMs <= start.timestampMs)
     throw invalidRequestError('until: the end time must be after the time in `from`');
@@ -101,7 +107,7 @@ async function searchRecords(
       'LEADER_NOT_AVAILABLE',
       `partition ${missing.partition} cannot be searched now: ${missing.detail}`,
     );
-  const ranges = await rangesToRead(
+  const ranges = await offsetRangesToRead(
     deps,
     { topic, from, ranges: added.ranges, upTo: 'stable' },
     call,
@@ -147,7 +153,7 @@ async function readNewest(
   { pages, newestRecords, recordCodec }: HttpDoorDeps,
   input: CheckedInput<'readNewestRecords'>,
   { caller, reservation }: HttpCall,
-): Promise<Output<'readNewestRecords'>> {
+): Promise<HttpRouteOutput<'readNewestRecords'>> {
   const cursor = input.cursor ? parseCursor(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, cursor?.topicId);
   const wanted = [...(cursor?.positions.keys() ?? input.partitions ?? topic.partitions.keys())];
@@ -194,7 +200,7 @@ async function place(
   deps: HttpDoorDeps,
   input: Reading,
   call: HttpCall,
-  cursor: Cursor | undefined,
+  cursor: TopicReadCursor | undefined,
 ): Promise<Place> {
   const { pages } = deps;
   const { caller, signal, reservation } = call;
@@ -213,8 +219,8 @@ async function place(
   checkCursorSize(wanted);
   const missing = wanted.filter((partition) => !positions.has(partition));
   const from = cursor ? 'earliest' : input.from;
-  const ranges = await pages.ranges(topic, parseStart(from), missing, upTo);
-  for (const range of await rangesToRead(deps, { topic, from, ranges, upTo }, call))
+  const ranges = await pages.ranges(topic, parseReadStart(from), missing, upTo);
+  for (const range of await offsetRangesToRead(deps, { topic, from, ranges, upTo }, call))
     positions.set(range.partition, { offset: range.from, leaderEpoch: -1 });
   return {
     topic,
@@ -231,14 +237,14 @@ async function place(
 /** The offsets that `from` asks for, but that are deleted. */
 const deletedAtStart = ({ from }: Reading, { positions }: Place): SkippedRange[] =>
   [...positions].flatMap(([partition, { offset }]) =>
-    alreadyDeletedRange(parseStart(from), partition, offset),
+    alreadyDeletedRange(parseReadStart(from), partition, offset),
   );
 
 async function* follow(
   deps: HttpDoorDeps,
   input: Reading,
   call: HttpCall,
-): AsyncGenerator<StreamEvent<ApiRecord>> {
+): AsyncGenerator<ServerSentStreamEvent<ApiRecord>> {
   const last = call.headers['last-event-id']?.toString() || input.lastEventId || input.cursor;
   let at = await place(deps, input, call, last ? parseCursor(last) : undefined);
   const skipped = last ? [] : deletedAtStart(input, at);
@@ -263,8 +269,8 @@ async function* eventsOfPage(
   input: Reading,
   { caller }: HttpCall,
   at: Place,
-  first: StreamEvent<ApiRecord> | undefined,
-): AsyncGenerator<StreamEvent<ApiRecord>, Cursor['positions']> {
+  first: ServerSentStreamEvent<ApiRecord> | undefined,
+): AsyncGenerator<ServerSentStreamEvent<ApiRecord>, TopicReadCursor['positions']> {
   const waitMs = first ? RESUME_CHECK_MS : QUIET_MS;
   const page = await pages.read(caller, { ...at, limit: RECORDS_MAX, waitMs });
   if (first) yield first;

@@ -1,4 +1,4 @@
-import { withTimingWarning } from '@relevo/domain/mistaken-timing';
+import { withScheduleTimingWarning } from '@relevo/domain/mistaken-timing';
 import type { SCHEDULE_ROUTES } from '@relevo/http-api/routes/schedules';
 import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 
@@ -6,7 +6,7 @@ export const scheduleHandlers = ({
   schedules,
 }: HttpDoorDeps): RouteHandlers<typeof SCHEDULE_ROUTES> => ({
   listSchedules: async ({ topic }, { caller }) => ({
-    schedules: (await schedules.list(caller, topic)).map(withTimingWarning),
+    schedules: (await schedules.list(caller, topic)).map(withScheduleTimingWarning),
   }),
   removeSchedule: async (named, { caller }) => ({ removed: await schedules.remove(caller, named) }),
 });

@@ -1,11 +1,11 @@
 import { defined } from '@relevo/base/assert';
 import {
-  CONTEXT_SETTING,
-  parseContextSetting,
-  qualifyReferences,
+  SCHEMA_CONTEXT_SETTING,
+  parseSchemaContextSetting,
+  qualifySchemaReferences,
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { SCHEMA_ROUTES } from '@relevo/http-api/routes/schemas';
 import { schemaValidationRules } from '@relevo/services/schemas/schema-validator';
 import type { SubjectSummary } from '@relevo/services/schemas/schema-service';
@@ -25,7 +25,7 @@ export const schemaHandlers = ({
       schemas.versions(caller, subject, true),
       schemas.getSubjectSettings(caller, { subject }),
     ]);
-    const references = qualifyReferences(schema.context, schema.references);
+    const references = qualifySchemaReferences(schema.context, schema.references);
     return { ...settings, subject, type: schema.type, versions, schema: { ...schema, references } };
   },
   describeTopicSchemas: async ({ topic }, { caller }) => {
@@ -33,7 +33,8 @@ export const schemaHandlers = ({
       (await admin.describeTopics(caller, [topic]))[0],
       'the described topic',
     );
-    const context = parseContextSetting(described.topic.config.get(CONTEXT_SETTING)) ?? ':*:';
+    const context =
+      parseSchemaContextSetting(described.topic.config.get(SCHEMA_CONTEXT_SETTING)) ?? ':*:';
     const { subjects } = await schemas.listSubjects(caller, { prefix: `${context}${topic}-` });
     // A topic's subjects are named TOPIC-key, TOPIC-value or TOPIC-RecordName, with no further
     // hyphen. So "orders-eu-value" does not belong to the topic "orders".
@@ -54,4 +55,7 @@ export const schemaHandlers = ({
 const subjectOf = ({
   settings,
   ...summary
-}: SubjectSummary): Output<'listSubjects'>['subjects'][number] => ({ ...settings, ...summary });
+}: SubjectSummary): HttpRouteOutput<'listSubjects'>['subjects'][number] => ({
+  ...settings,
+  ...summary,
+});

@@ -2,10 +2,10 @@ import { defined } from '@relevo/base/assert';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import { shellOption } from '@relevo/base/shell-words';
 import { VERSION } from '@relevo/base/version';
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { SECURITY_ROUTES } from '@relevo/http-api/routes/security';
 import { saslMechanismsOf, listenerSecurityOf } from '@relevo/node/config/listener-security';
-import { userOf } from '@relevo/services/core/caller';
+import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import {
   aclRecord,
@@ -21,13 +21,13 @@ export function securityHandlers(deps: HttpDoorDeps): RouteHandlers<typeof SECUR
     describeSession: async (_, { caller, applicant, login }) => ({
       logins: loginsFor(deps, applicant),
       session: login && {
-        user: userOf(caller.principal),
+        user: userNameOfPrincipal(caller.principal),
         aclMode: securityAdmin.mode,
         clusterId: config['cluster.id'],
         version: VERSION,
         broker: config['node.id'],
         brokers: brokerUrls(deps),
-        commandOptions: commandOptionsFor(deps, userOf(caller.principal)),
+        commandOptions: commandOptionsFor(deps, userNameOfPrincipal(caller.principal)),
       },
     }),
     createSession: async (_, { login }) =>
@@ -88,7 +88,7 @@ function commandOptionsFor({ config }: HttpDoorDeps, user: string): string {
 function loginsFor(
   { logins }: HttpDoorDeps,
   applicant: UnauthenticatedClient,
-): Output<'describeSession'>['logins'] {
+): HttpRouteOutput<'describeSession'>['logins'] {
   if (applicant.security.login === 'certificate') return ['certificate'];
   const mechanisms = logins.acceptsSecrets(applicant) ? logins.mechanisms(applicant) : [];
   return [...new Set(mechanisms.map((name) => (name === 'OAUTHBEARER' ? 'token' : 'password')))];

@@ -5,7 +5,7 @@ import {
   replicationFactorOf,
 } from '@relevo/controller/moves/moves';
 import { replicationFactorOfTopic } from '@relevo/controller/topics/topic-commands';
-import type { Output } from '@relevo/http-api/api';
+import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
 import { topicSettingText } from '@relevo/controller/settings/topic-config';
 import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
@@ -15,7 +15,7 @@ import type {
   TopicPartition,
 } from '@relevo/services/core/topic-metadata-service';
 import type { LogStatsLookup } from '../../inspection/cluster-overview.ts';
-import { settingsIn, warningsField } from '../call.ts';
+import { settingValuesAsText, warningsField } from '../call.ts';
 import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 
 export function topicHandlers({
@@ -24,7 +24,7 @@ export function topicHandlers({
   overview,
   undo,
 }: HttpDoorDeps): RouteHandlers<typeof TOPIC_ROUTES> {
-  const shared = new MetadataResponseCache<Output<'listPartitions'>>();
+  const shared = new MetadataResponseCache<HttpRouteOutput<'listPartitions'>>();
   return {
     listTopics: async (_, { caller }) => {
       const logs = await overview.logs(caller);
@@ -33,7 +33,7 @@ export function topicHandlers({
     listPartitions: async (_, { caller }) => {
       const metadata = topics.known(caller);
       const all = topicsIn(metadata);
-      const answerWith = (logs: LogStatsLookup): Output<'listPartitions'> => ({
+      const answerWith = (logs: LogStatsLookup): HttpRouteOutput<'listPartitions'> => ({
         topics: all.map((topic) => ({
           name: topic.name,
           internal: topic.internal,
@@ -76,14 +76,16 @@ export function topicHandlers({
         name,
         partitions,
         replicationFactor,
-        config: settingsIn(settings),
+        config: settingValuesAsText(settings),
         assignment: [],
         validateOnly: false,
       });
       return { ...created, ...warningsField(warnings) };
     },
     alterTopicSettings: async ({ topic, set, unset }, { caller }) =>
-      warningsField(await admin.alterTopicConfig(caller, topic, { set: settingsIn(set), unset })),
+      warningsField(
+        await admin.alterTopicConfig(caller, topic, { set: settingValuesAsText(set), unset }),
+      ),
     addPartitions: (input, { caller }) =>
       admin
         .createPartitions(caller, { ...input, assignment: [], validateOnly: false })
@@ -104,7 +106,10 @@ const isBehind = ({ isr, replicas }: TopicPartition): boolean => isr.length < re
 const topicsIn = ({ topics }: DescribedMetadata): Topic[] =>
   topics.filter((topic) => 'partitions' in topic).sort((a, b) => (a.name < b.name ? -1 : 1));
 
-function summaryOf(topic: Topic, logs: LogStatsLookup): Output<'listTopics'>['topics'][number] {
+function summaryOf(
+  topic: Topic,
+  logs: LogStatsLookup,
+): HttpRouteOutput<'listTopics'>['topics'][number] {
   const { name, internal, partitions } = topic;
   return {
     name,
@@ -133,7 +138,7 @@ function totalsOf({ name, partitions }: Topic, logs: LogStatsLookup): TopicTotal
 const partitionsOf = (
   { name, partitions }: Topic,
   logs: LogStatsLookup,
-): Output<'listPartitions'>['topics'][number]['partitions'] =>
+): HttpRouteOutput<'listPartitions'>['topics'][number]['partitions'] =>
   partitions.map((known, partition) => {
     const { leader, replicas, isr, move } = known;
     const lagOf = (replica: number): number => {

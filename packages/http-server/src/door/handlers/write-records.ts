@@ -2,11 +2,11 @@ import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { SCHEMAS_LEVEL } from '@relevo/controller/cluster/features';
-import type { CheckedInput, Output } from '@relevo/http-api/api';
+import type { CheckedInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
 import type { SentJob } from '@relevo/queues/names/named-job-sends';
 import { undefinedIfNotFound } from '@relevo/schema/json-records';
-import type { EncodedSend, SchemaIds } from '@relevo/services/relay/idempotent-sends';
+import type { SchemaEncodedSend, SchemaIds } from '@relevo/services/relay/idempotent-sends';
 import type { Receipt, SendRequest, TraceContext } from '@relevo/services/relay/records';
 import { withTraceHeaders } from '@relevo/services/relay/traced-records';
 import { warningsField } from '../call.ts';
@@ -17,13 +17,18 @@ import { invalidRequestError } from '../problems.ts';
 import { bodyFormatOf, mediaTypeOf, parseRecords } from '../record-bodies.ts';
 import type { BodyFormat, SentRecord } from '../record-bodies.ts';
 import { parseTraceHeaders } from '../trace-headers.ts';
-import { bodyWarnings, contentWarnings, fieldWarnings, lineWarnings } from '../write-warnings.ts';
+import {
+  rawBodyWarnings,
+  serializationWarnings,
+  recordFieldWarnings,
+  splitBodyWarnings,
+} from '../write-warnings.ts';
 
 export async function writeRecords(
   deps: HttpDoorDeps,
   input: CheckedInput<'writeRecords'>,
   { caller, headers, body, reservation }: HttpCall,
-): Promise<Output<'writeRecords'>> {
+): Promise<HttpRouteOutput<'writeRecords'>> {
   const { topics, relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
   const { topic, jobId, replaceIn = '' } = input;
   const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
@@ -52,7 +57,7 @@ export async function writeRecords(
     );
   const trace = parseTraceHeaders(headers, (warning) => warnings.push(warning));
   const request = { topic, records, receiptTokens: input.tokens };
-  const encode = async (planned?: SchemaIds): Promise<EncodedSend> => {
+  const encode = async (planned?: SchemaIds): Promise<SchemaEncodedSend> => {
     const ids = planned ?? (await chooseSchemas(schemas, caller, input));
     const messages = { key: input.keyMessage, value: input.valueMessage };
     return {
@@ -82,7 +87,7 @@ export async function writeRecords(
     });
   if (receipts[0]?.warning !== undefined) warnings.push(receipts[0].warning);
   const settings = relay.producer.settingsOf(topic);
-  warnings.push(...fieldWarnings(records, { topic, settings, nowMs: clock.wallMs() }));
+  warnings.push(...recordFieldWarnings(records, { topic, settings, nowMs: clock.wallMs() }));
   return {
     receipts: receipts.map((receipt) => ({ timestamp: receipt.timestampMs, ...receipt })),
     ...warningsField(warnings),
@@ -100,9 +105,11 @@ async function readBody(
   try {
     const format = bodyFormatOf(input, mediaType, body);
     const records = await parseRecords(body, format, input, timers);
-    if (format === 'split-lines') warnings.push(...lineWarnings(body));
+    if (format === 'split-lines') warnings.push(...splitBodyWarnings(body));
     warnings.push(
-      ...(format === 'raw' ? bodyWarnings(body, mediaType, input.raw) : contentWarnings(records)),
+      ...(format === 'raw'
+        ? rawBodyWarnings(body, mediaType, input.raw)
+        : serializationWarnings(records)),
     );
     return { format, records };
   } catch (error) {

@@ -1,12 +1,12 @@
 /** The routes of Confluent's schema registry. */
-import { LATEST_VERSION } from '@relevo/controller/schemas/lookups';
+import { LATEST_SCHEMA_VERSION } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import {
-  GLOBAL_CONTEXT,
-  contextName,
-  contextOf,
-  qualifyReferences,
+  GLOBAL_SCHEMA_CONTEXT,
+  schemaContextName,
+  schemaContextOfSubject,
+  qualifySchemaReferences,
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import type { Caller } from '@relevo/services/core/caller';
@@ -29,7 +29,10 @@ export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
   ...settingHandlers(deps),
   'GET /contexts': async (caller, input) => {
     const { subjects } = await deps.schemas.listSubjects(caller, { deleted: true });
-    const names = new Set(['.', ...subjects.map(({ subject }) => contextName(contextOf(subject)))]);
+    const names = new Set([
+      '.',
+      ...subjects.map(({ subject }) => schemaContextName(schemaContextOfSubject(subject))),
+    ]);
     return page(
       [...names].filter((name) => name.startsWith(input.contextPrefix)),
       input,
@@ -62,7 +65,9 @@ function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
     'GET /schemas/guids/:guid/ids': async (caller, { guid }) => {
       const all = await schemas.uses(caller, { guid });
       const ids = new Map(
-        all.reverse().map(({ subject, id }) => [contextName(contextOf(subject)), id]),
+        all
+          .reverse()
+          .map(({ subject, id }) => [schemaContextName(schemaContextOfSubject(subject)), id]),
       );
       return [...ids.keys()].sort().map((context) => ({ context, id: ids.get(context) }));
     },
@@ -101,7 +106,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
       schemas.getText(caller, {
         ...input,
         subject,
-        deleted: input.deleted && input.version !== LATEST_VERSION,
+        deleted: input.deleted && input.version !== LATEST_SCHEMA_VERSION,
       }),
     );
   const remove = async (
@@ -178,7 +183,7 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
     const { subject, defaultToGlobal } = input;
     const settings = await schemas.getSubjectSettings(caller, input);
     const isSet = settings.own.some((name) => (name === 'mode') === (what === 'mode'));
-    if (isSet || ['', GLOBAL_CONTEXT].includes(subject) || defaultToGlobal) return settings;
+    if (isSet || ['', GLOBAL_SCHEMA_CONTEXT].includes(subject) || defaultToGlobal) return settings;
     const message = `Subject '${subject}' does not have subject-level ${what} configured`;
     throw new RegistryError(what === 'mode' ? 'noOwnMode' : 'noOwnLevel', message);
   };
@@ -251,7 +256,7 @@ const withReferences = (
   { referenceFormat }: RegistryInput,
 ): VersionedSchema =>
   referenceFormat === 'qualified'
-    ? { ...found, references: qualifyReferences(found.context, found.references) }
+    ? { ...found, references: qualifySchemaReferences(found.context, found.references) }
     : found;
 
 const normalization = ({ normalize, own }: SubjectSettings): object =>

@@ -1,12 +1,12 @@
 /** Parses and validates requests to the Confluent-compatible schema registry API. */
-import { LATEST_VERSION } from '@relevo/controller/schemas/lookups';
+import { LATEST_SCHEMA_VERSION } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_ID_MAX } from '@relevo/controller/schemas/schema-commands';
 import {
-  contextPrefixOf,
-  contextOf,
+  schemaContextPrefixOf,
+  schemaContextOfSubject,
   qualifiedSubject,
-  withoutDefaultContext,
+  withoutDefaultSchemaContext,
 } from '@relevo/domain/schema-contexts';
 import type { NewSchema } from '@relevo/services/schemas/submitted-schema';
 import type { SubjectSettingsUpdate } from '@relevo/services/schemas/schema-changes';
@@ -72,7 +72,7 @@ const SCHEMA = z.strictObject({
       z.object({
         name: z.string(),
         subject: z.string(),
-        version: z.int32().default(LATEST_VERSION),
+        version: z.int32().default(LATEST_SCHEMA_VERSION),
       }),
     )
     .default([]),
@@ -82,7 +82,7 @@ const SCHEMA = z.strictObject({
     .int32()
     .refine((id) => id > 0 || id === -1, 'must be positive')
     .default(-1),
-  version: z.int32().min(LATEST_VERSION).default(0),
+  version: z.int32().min(LATEST_SCHEMA_VERSION).default(0),
   guid: z.string().default(''),
   // Also accept fields that only responses need, because tools post back schemas that they have
   // read.
@@ -160,12 +160,12 @@ export function parseRegistryInput(request: FastifyRequest, body: Uint8Array): R
   } = z.record(z.string(), z.string()).parse({ ...Object(request.params) });
   if (!/^-?\d{1,10}$/.test(id))
     throw new RegistryError('noSchema', 'Schema not found: an id is a number');
-  const context = contextPrefixOf(named ?? '.');
-  if (contextOf(context) !== context)
+  const context = schemaContextPrefixOf(named ?? '.');
+  if (schemaContextOfSubject(context) !== context)
     throw new HttpError(400, 'the name of a context cannot have a colon');
   // Accept `:.name` as a short form of the schema context `:.name:`.
   const inContext = (name: string): string =>
-    withoutDefaultContext(qualifiedSubject(context, name.replace(/^:\.[^:]*$/, '$&:')));
+    withoutDefaultSchemaContext(qualifiedSubject(context, name.replace(/^:\.[^:]*$/, '$&:')));
   return {
     ...query,
     subjectPrefix:
@@ -231,8 +231,8 @@ export function parseSchemaBody(input: RegistryInput): NewSchema {
     id: Math.max(id, 0),
     guid: guid.toLowerCase(),
     references:
-      contextOf(input.subject) === ''
-        ? references.map((to) => ({ ...to, subject: withoutDefaultContext(to.subject) }))
+      schemaContextOfSubject(input.subject) === ''
+        ? references.map((to) => ({ ...to, subject: withoutDefaultSchemaContext(to.subject) }))
         : references,
     subject: input.subject,
     normalize: input.normalize,
@@ -259,7 +259,7 @@ function checked<Value>(shape: z.ZodType<Value>, fields: object, status: number)
 }
 
 function versionOf(text: string): number {
-  if (/^(latest|-1)$/i.test(text)) return LATEST_VERSION;
+  if (/^(latest|-1)$/i.test(text)) return LATEST_SCHEMA_VERSION;
   if (/^0*[1-9]\d*$/.test(text) && Number(text) <= SCHEMA_ID_MAX) return Number(text);
   throw new RegistryError(
     'invalidVersion',

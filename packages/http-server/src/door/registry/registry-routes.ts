@@ -5,7 +5,7 @@
 import type { Origin } from '@relevo/base/ports';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
-import { withRetries } from '@relevo/services/core/failover-retries';
+import { withFailoverRetries } from '@relevo/services/core/failover-retries';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpDoorDeps } from '../call.ts';
 import { HttpError, toProblemDetails } from '../problems.ts';
@@ -65,7 +65,7 @@ export function addRegistryRoutes(
         // Only GET and POST are retried. A repeated DELETE of "latest" would remove another
         // version, and a repeated PUT could undo a later one.
         const answer = await (method === 'GET' || method === 'POST'
-          ? withRetries(deps, attempt, signal)
+          ? withFailoverRetries(deps, attempt, signal)
           : attempt());
         return typeof answer === 'string' ? answer : JSON.stringify(answer);
       },

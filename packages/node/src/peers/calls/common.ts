@@ -1,5 +1,5 @@
 /** Types and schemas that the inter-broker calls of several services share. */
-import type { CallHold, Principal } from '@relevo/base/ports';
+import type { RpcKeepaliveHold, Principal } from '@relevo/base/ports';
 import type { RequestArrival } from '../../lifecycle/change-order.ts';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import {
@@ -13,13 +13,13 @@ import {
   string,
   union,
 } from './schema.ts';
-import type { Fields, Schema } from './schema.ts';
+import type { Fields, BrokerCallSchema } from './schema.ts';
 
 /**
  * Identifies the client of a request. The protocol front ends create one per connection or stream,
  * and pass it to every service. It is sent along when a request is forwarded to another broker.
  */
-export interface Caller extends Partial<CallHold> {
+export interface Caller extends Partial<RpcKeepaliveHold> {
   readonly principal: Principal;
   /**
    * The name of the client's listener, which selects the broker addresses that are advertised to
@@ -43,10 +43,13 @@ export interface Caller extends Partial<CallHold> {
   readonly arrival?: (() => RequestArrival) | undefined;
 }
 
-export const ADDRESS_SCHEMA: Fields<PartitionAddress> = { topicId: string, partition: number };
+export const PARTITION_ADDRESS_SCHEMA: Fields<PartitionAddress> = {
+  topicId: string,
+  partition: number,
+};
 export const REFUSAL_SCHEMA: Fields<Refusal> = { code: errorCode, message: string };
 
-export const PRINCIPAL_SCHEMA: Schema<Principal> = union(
+export const PRINCIPAL_SCHEMA: BrokerCallSchema<Principal> = union(
   object({ kind: oneOf('anonymous') }),
   object({ kind: oneOf('node'), nodeId: number }),
   object({
@@ -60,7 +63,7 @@ export const PRINCIPAL_SCHEMA: Schema<Principal> = union(
 /**
  * The schema of a `Caller` in calls between brokers, and in Kafka requests that the proxy forwards.
  */
-export const CALLER_SCHEMA: Schema<Caller> = object({
+export const CALLER_SCHEMA: BrokerCallSchema<Caller> = object({
   principal: PRINCIPAL_SCHEMA,
   listener: string,
   address: string,

@@ -9,8 +9,8 @@ import type {
   GroupCalls,
   GroupSummary,
   MemberInEpoch,
-  OffsetRefusal,
-  RenewalAnswers,
+  OffsetCommitRefusal,
+  MemberRenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type { ResponseOf } from '@relevo/coordination/shard';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
@@ -28,15 +28,15 @@ import {
   optional,
   string,
 } from './schema.ts';
-import type { CallDefinition, Fields, StreamDefinition } from './schema.ts';
-import { callByKind } from './shard-call.ts';
-import type { KindRequest, SchemasByCallKind, ShardCall } from './shard-call.ts';
+import type { BrokerCallDefinition, Fields, BrokerStreamDefinition } from './schema.ts';
+import { defineCallByRequestKind } from './shard-call.ts';
+import type { KindTaggedRequest, SchemasByCallKind, ShardCall } from './shard-call.ts';
 
 /**
  * A heartbeat or a commit on a group member's stream to its coordinator. The first call names the
  * group and the member; later calls may leave both empty.
  */
-export interface MemberCall {
+export interface GroupMemberCall {
   /** Pairs the request with its response. 0 is reserved for messages that the coordinator sends unasked. */
   readonly correlationId: number;
   readonly heartbeat?: Omit<ConsumerHeartbeat, 'caller'>;
@@ -48,15 +48,15 @@ export interface MemberCall {
   readonly renewal?: readonly MemberInEpoch[];
 }
 
-export interface MemberAnswer {
+export interface GroupMemberAnswer {
   /**
    * The id of the call that this answers. 0 marks a notice that the member has a new assignment,
    * and should send a heartbeat now.
    */
   readonly correlationId: number;
   readonly heartbeat?: ConsumerHeartbeatAnswer | undefined;
-  readonly commit?: readonly OffsetRefusal[] | undefined;
-  readonly renewal?: RenewalAnswers;
+  readonly commit?: readonly OffsetCommitRefusal[] | undefined;
+  readonly renewal?: MemberRenewalAnswers;
   readonly error?: { readonly code: ErrorCode; readonly message: string };
 }
 
@@ -180,77 +180,80 @@ export const isForwardedGroupCall = (kind: string): kind is ForwardedGroupCall =
   PASSED_ON.some((one) => one === kind);
 
 type PassedOnCalls = Pick<GroupCalls, ForwardedGroupCall>;
-export type ForwardedGroupRequest = KindRequest<PassedOnCalls>;
+export type ForwardedGroupRequest = KindTaggedRequest<PassedOnCalls>;
 export type ForwardedGroupResponse = ResponseOf<PassedOnCalls>;
 
-export const CALL_GROUP: CallDefinition<ForwardedGroupRequest, ForwardedGroupResponse> = callByKind(
-  'callGroup',
-  {
-    commitOffsets: [object(commit), refusals],
-    deleteGroup: [object(group), nothing],
-    deleteOffsets: [object({ ...group, topics }), refusals],
-    describeGroup: [
-      object(group),
-      object({
-        ...summary,
-        epoch: number,
-        assignor: string,
-        members: array(consumer),
-        partitions: array(partition),
-        rebalances: array(rebalance),
-      }),
-    ],
-    fetchOffsets: [
-      object({
-        ...claim,
-        requireStable: optional(boolean),
-        marksPermanent: optional(boolean),
-        topics: optional(topics),
-      }),
-      array(object({ ...COMMITTED_OFFSET_SCHEMA, isUnstable: optional(boolean) })),
-    ],
-    removeMember: [
-      object({ ...group, memberId: optional(string), instanceId: optional(string) }),
-      nothing,
-    ],
-    shareHeartbeat: [
-      object({
-        ...group,
-        ...member,
-        rack: optional(string),
-        topics: optional(array(string)),
-        caller,
-        report,
-      }),
-      object(session),
-    ],
-    describeShareGroup: [
-      object(group),
-      object({
-        ...group,
-        state: oneOf('Empty', 'Stable'),
-        epoch: number,
-        members: array(object({ ...anyMember, topics: array(string), assignment })),
-      }),
-    ],
-    lockShareGroup: [object({ ...group, topicIds: array(string) }), object({ exists: boolean })],
-    unlockShareGroup: [object({ ...group, deletes: boolean }), nothing],
-  } satisfies SchemasByCallKind<PassedOnCalls>,
-);
+export const FORWARDED_GROUP_CALL: BrokerCallDefinition<
+  ForwardedGroupRequest,
+  ForwardedGroupResponse
+> = defineCallByRequestKind('callGroup', {
+  commitOffsets: [object(commit), refusals],
+  deleteGroup: [object(group), nothing],
+  deleteOffsets: [object({ ...group, topics }), refusals],
+  describeGroup: [
+    object(group),
+    object({
+      ...summary,
+      epoch: number,
+      assignor: string,
+      members: array(consumer),
+      partitions: array(partition),
+      rebalances: array(rebalance),
+    }),
+  ],
+  fetchOffsets: [
+    object({
+      ...claim,
+      requireStable: optional(boolean),
+      marksPermanent: optional(boolean),
+      topics: optional(topics),
+    }),
+    array(object({ ...COMMITTED_OFFSET_SCHEMA, isUnstable: optional(boolean) })),
+  ],
+  removeMember: [
+    object({ ...group, memberId: optional(string), instanceId: optional(string) }),
+    nothing,
+  ],
+  shareHeartbeat: [
+    object({
+      ...group,
+      ...member,
+      rack: optional(string),
+      topics: optional(array(string)),
+      caller,
+      report,
+    }),
+    object(session),
+  ],
+  describeShareGroup: [
+    object(group),
+    object({
+      ...group,
+      state: oneOf('Empty', 'Stable'),
+      epoch: number,
+      members: array(object({ ...anyMember, topics: array(string), assignment })),
+    }),
+  ],
+  lockShareGroup: [object({ ...group, topicIds: array(string) }), object({ exists: boolean })],
+  unlockShareGroup: [object({ ...group, deletes: boolean }), nothing],
+} satisfies SchemasByCallKind<PassedOnCalls>);
 
 /**
  * An RPC declaration without any calls, which the class `Coordinators` needs for the topic's name.
- * Requests to another broker's group coordinator are sent with `CALL_GROUP` instead.
+ * Requests to another broker's group coordinator are sent with `FORWARDED_GROUP_CALL` instead.
  */
-export const GROUP_SHARD_CALL: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
+export const GROUP_SHARD_CALL: ShardCall<GroupCalls> = defineCallByRequestKind(GROUPS_TOPIC, {});
 
-export const LIST_GROUPS: CallDefinition<undefined, readonly GroupSummary[]> = {
+export const LIST_GROUPS: BrokerCallDefinition<undefined, readonly GroupSummary[]> = {
   name: 'listGroups',
   request: nothing,
   response: array(object(summary)),
 };
 
-export const REDRIVE_COMMIT: CallDefinition<CommitInTransaction, readonly OffsetRefusal[]> = {
+export const REDRIVE_OFFSET_COMMIT_CALL: BrokerCallDefinition<
+  CommitInTransaction,
+  readonly OffsetCommitRefusal[]
+> = {
   name: 'redrive.commit',
   request: object({
     ...commit,
@@ -274,7 +277,11 @@ const heartbeat = object({
 });
 const heartbeatAnswer = optional(object({ ...session, disconnectGraceMs: number, reason: string }));
 
-export const GROUP_MEMBER_STREAM: StreamDefinition<Caller, MemberCall, MemberAnswer> = {
+export const GROUP_MEMBER_STREAM: BrokerStreamDefinition<
+  Caller,
+  GroupMemberCall,
+  GroupMemberAnswer
+> = {
   name: 'member',
   head: CALLER_SCHEMA,
   request: object({

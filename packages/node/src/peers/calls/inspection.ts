@@ -16,7 +16,7 @@ import {
   record,
   string,
 } from './schema.ts';
-import type { CallDefinition, StreamDefinition } from './schema.ts';
+import type { BrokerCallDefinition, BrokerStreamDefinition } from './schema.ts';
 
 export interface ClusterEvent {
   readonly kind: EventKind;
@@ -47,7 +47,7 @@ const EVENT_KINDS = [
 
 export type EventKind = (typeof EVENT_KINDS)[number];
 
-export interface TrafficSample extends Traffic {
+export interface TrafficSample extends TrafficRates {
   readonly broker: number;
   readonly timeMs: number;
 }
@@ -81,7 +81,7 @@ export interface GroupLag
   readonly cause?: string | undefined;
 }
 
-export interface Overload {
+export interface BrokerOverload {
   /** What is overloaded: `thread` for the event loop, or the name of a memory budget that is nearly used up. */
   readonly resource: string;
   readonly problem: string;
@@ -89,7 +89,7 @@ export interface Overload {
 }
 
 /** A machine whose clock is more than 10 s from the time that a node uses. */
-export interface WrongClock {
+export interface SkewedMachineClock {
   readonly nodeId: number;
   /** How far the clock of the node's machine is ahead; negative if it is behind. */
   readonly offsetMs: number;
@@ -101,8 +101,8 @@ export interface WrongClock {
 export interface ResourceUse {
   readonly usedBytes: number;
   readonly freeBytes: number;
-  readonly overloads?: readonly Overload[] | undefined;
-  readonly wrongClocks?: readonly WrongClock[] | undefined;
+  readonly overloads?: readonly BrokerOverload[] | undefined;
+  readonly wrongClocks?: readonly SkewedMachineClock[] | undefined;
 }
 
 export type GroupOffset = CommittedOffset & { readonly group: string };
@@ -111,14 +111,14 @@ export type GroupOffset = CommittedOffset & { readonly group: string };
  * The offsets and sizes of a topic's logs, by partition. Tuples keep the message short, because a
  * broker may have thousands of logs. Older brokers do not send `isContiguous`.
  */
-export type TopicLogs = readonly [
+export type TopicLogOffsetsAndSizes = readonly [
   topic: string,
   logs: Readonly<
     Record<number, readonly [start: number, end: number, bytes: number, isContiguous?: boolean]>
   >,
 ];
 
-export interface Traffic {
+export interface TrafficRates {
   /** Produced bytes per second. `bytesOut`, `recordsIn` and `recordsOut` are per second too. */
   readonly bytesIn: number;
   readonly bytesOut: number;
@@ -148,7 +148,7 @@ const event = object({
   count: number,
 });
 
-export const ACTIVITY_STREAM: StreamDefinition<null, never, ActivityReport> = {
+export const ACTIVITY_STREAM: BrokerStreamDefinition<null, never, ActivityReport> = {
   name: 'activity',
   head: nothing,
   request: never,
@@ -159,13 +159,16 @@ export const ACTIVITY_STREAM: StreamDefinition<null, never, ActivityReport> = {
  * Asks a broker for the offsets and sizes of its logs. The request lists the topics, or is empty
  * for all.
  */
-export const OVERVIEW_LOGS: CallDefinition<readonly string[], readonly TopicLogs[]> = {
+export const LOG_SIZES_OVERVIEW_CALL: BrokerCallDefinition<
+  readonly string[],
+  readonly TopicLogOffsetsAndSizes[]
+> = {
   name: 'overview.logs',
   request: array(string),
   response: array(object([string, record(object([number, number, number, optional(boolean)]))])),
 };
 
-export const OVERVIEW_DISKS: CallDefinition<undefined, ResourceUse> = {
+export const DISK_USAGE_OVERVIEW_CALL: BrokerCallDefinition<undefined, ResourceUse> = {
   name: 'overview.disks',
   request: nothing,
   response: object({
@@ -184,7 +187,10 @@ const lag = { lag: number, maxLag: optional(number), lagMs: number };
  * Asks a broker for one group's current and past lag. Without a group name, the broker returns only
  * the current lag, but of all groups that it coordinates.
  */
-export const OVERVIEW_LAGS: CallDefinition<string | undefined, readonly GroupLag[]> = {
+export const GROUP_LAG_OVERVIEW_CALL: BrokerCallDefinition<
+  string | undefined,
+  readonly GroupLag[]
+> = {
   name: 'overview.lags',
   request: optional(string),
   response: array(
@@ -207,7 +213,7 @@ export const OVERVIEW_LAGS: CallDefinition<string | undefined, readonly GroupLag
 /**
  * Asks a broker for the offsets that its groups have committed in the topic that the request names.
  */
-export const OVERVIEW_OFFSETS: CallDefinition<string, readonly GroupOffset[]> = {
+export const GROUP_OFFSETS_OVERVIEW_CALL: BrokerCallDefinition<string, readonly GroupOffset[]> = {
   name: 'overview.offsets',
   request: string,
   response: array(object({ ...COMMITTED_OFFSET_SCHEMA, group: string })),
@@ -215,7 +221,10 @@ export const OVERVIEW_OFFSETS: CallDefinition<string, readonly GroupOffset[]> = 
 
 const sourced = { source: oneOf('broker', 'cluster', 'default', 'file'), value: string };
 
-export const OVERVIEW_SETTINGS: CallDefinition<BrokerId, readonly DescribedBrokerSetting[]> = {
+export const BROKER_SETTINGS_OVERVIEW_CALL: BrokerCallDefinition<
+  BrokerId,
+  readonly DescribedBrokerSetting[]
+> = {
   name: 'overview.settings',
   request: number,
   response: array(

@@ -1,7 +1,8 @@
 /** Declares no JSON calls for a topic's coordinators. Use it if other brokers call them through protobuf instead. */
-import type { CallTable } from '@relevo/coordination/shard';
-import { callByKind } from './shard-call.ts';
+import type { CoordinatorCallTable } from '@relevo/coordination/shard';
+import { defineCallByRequestKind } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
-export const localShardCall = <Calls extends CallTable<Calls>>(topic: string): ShardCall<Calls> =>
-  callByKind(topic, {});
+export const localShardCall = <Calls extends CoordinatorCallTable<Calls>>(
+  topic: string,
+): ShardCall<Calls> => defineCallByRequestKind(topic, {});

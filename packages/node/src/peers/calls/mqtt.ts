@@ -1,11 +1,11 @@
 /** Calls for MQTT sessions, shared subscriptions and retained messages. */
 import type { BrokerId } from '@relevo/base/ids';
-import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
-import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import { RETAINED_TOPIC, MQTT_SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
+import type { RetainedMessageCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type {
-  ConnectionId,
-  SessionCalls,
-  SessionState,
+  MqttConnectionId,
+  MqttSessionCalls,
+  MqttSessionState,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { Caller } from './common.ts';
 import { CALLER_SCHEMA, PRINCIPAL_SCHEMA } from './common.ts';
@@ -21,7 +21,7 @@ import {
   record,
   string,
 } from './schema.ts';
-import type { CallDefinition, StreamDefinition } from './schema.ts';
+import type { BrokerCallDefinition, BrokerStreamDefinition } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
@@ -57,7 +57,10 @@ export type DeliveryTags = readonly number[];
  * A batch of messages that an MQTT shared subscription sends to a member, each with a tag (a
  * number) by which the member acknowledges it. The first batch on a stream is empty.
  */
-export type TaggedMessages = readonly (readonly [tag: number, message: StoredMqttMessage])[];
+export type SharedSubscriptionBatch = readonly (readonly [
+  tag: number,
+  message: StoredMqttMessage,
+])[];
 
 export interface MqttMessage {
   /** The MQTT topic name. */
@@ -138,7 +141,7 @@ const will = object({
   host: optional(string),
 });
 
-export const MQTT_SESSION_SHARD_CALL: ShardCall<SessionCalls> = shardCall(SESSIONS_TOPIC, {
+export const MQTT_SESSION_SHARD_CALL: ShardCall<MqttSessionCalls> = shardCall(MQTT_SESSIONS_TOPIC, {
   admit: [
     object({ ...ofClient, user: string }),
     optional(object({ ...stored, ageMs: optional(number) })),
@@ -199,7 +202,7 @@ const page = {
   after: optional(string),
 };
 
-export const MQTT_RETAINED_SHARD_CALL: ShardCall<RetainedCalls> = shardCall(RETAINED_TOPIC, {
+export const MQTT_RETAINED_SHARD_CALL: ShardCall<RetainedMessageCalls> = shardCall(RETAINED_TOPIC, {
   follow: [object({ topicId: string, ends: optional(offsets) }), optional(offsets)],
   unfollow: 'local',
   index: 'local',
@@ -210,19 +213,25 @@ export const MQTT_RETAINED_SHARD_CALL: ShardCall<RetainedCalls> = shardCall(RETA
   count: [nothing, number],
 });
 
-export const MQTT_EVICT: CallDefinition<ConnectionId, void> = {
+export const MQTT_EVICT_CONNECTION_CALL: BrokerCallDefinition<MqttConnectionId, void> = {
   name: 'mqtt.evict',
   request: connection,
   response: nothing,
 };
 
-export const MQTT_PROBE: CallDefinition<ConnectionId, 'open' | 'unsure' | 'closed'> = {
+export const MQTT_PROBE_CONNECTION_CALL: BrokerCallDefinition<
+  MqttConnectionId,
+  'open' | 'unsure' | 'closed'
+> = {
   name: 'mqtt.probe',
   request: connection,
   response: oneOf('open', 'unsure', 'closed'),
 };
 
-export const MQTT_INSPECT: CallDefinition<ConnectionId, SessionState | undefined> = {
+export const MQTT_INSPECT_SESSION_CALL: BrokerCallDefinition<
+  MqttConnectionId,
+  MqttSessionState | undefined
+> = {
   name: 'mqtt.inspect',
   request: connection,
   response: optional(object(session)),
@@ -245,10 +254,10 @@ const message = object({
   userProperties: optional(array(object([string, string]))),
 });
 
-export const MQTT_SHARED_SUBSCRIPTION_STREAM: StreamDefinition<
+export const MQTT_SHARED_SUBSCRIPTION_STREAM: BrokerStreamDefinition<
   SharedSubscriptionHead,
   DeliveryTags,
-  TaggedMessages
+  SharedSubscriptionBatch
 > = {
   name: 'mqtt.share',
   head: object({ name: string, caller: CALLER_SCHEMA, broker: number, receiveMaximum: number }),

@@ -12,7 +12,7 @@ import type {
 } from '@relevo/coordination/shares/share-types';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { Caller } from './common.ts';
-import { ADDRESS_SCHEMA, CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
+import { PARTITION_ADDRESS_SCHEMA, CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
 import { READER_PROBLEM_SCHEMA } from './groups.ts';
 import { RECORD_SCHEMA } from './records.ts';
 import {
@@ -27,7 +27,7 @@ import {
   string,
   union,
 } from './schema.ts';
-import type { CallDefinition, StreamDefinition } from './schema.ts';
+import type { BrokerCallDefinition, BrokerStreamDefinition } from './schema.ts';
 import { JOB_STATUS_SCHEMA, SHARE_PARTITION_SCHEMA } from './share-state.ts';
 
 export interface ShareMember {
@@ -37,7 +37,7 @@ export interface ShareMember {
   readonly canClaim?: boolean | undefined;
 }
 
-export interface AcquireRequest extends ShareMember {
+export interface ShareAcquireRequest extends ShareMember {
   /**
    * The partitions to acquire records from, as one list per priority, highest first. A list is read
    * only when all earlier lists have no more records. Partitions of the same priority take turns.
@@ -58,12 +58,12 @@ export interface AcquireRequest extends ShareMember {
   readonly rank?: number | undefined;
 }
 
-export interface AcquireOutcome {
+export interface ShareAcquireOutcome {
   /**
    * One result for each partition that has returned records or an error, in order of priority.
    * After an error, the request returns without waiting for records.
    */
-  readonly partitions: readonly (AcquiredRecords | AcquireRefusal)[];
+  readonly partitions: readonly (AcquiredRecords | ShareAcquireRefusal)[];
   /** How long the locks on the acquired records last, from now. */
   readonly lockDurationMs: number;
 }
@@ -88,7 +88,7 @@ export interface AcquiredRecords {
   readonly ranges: readonly AcquiredRange[];
 }
 
-export interface AcquireRefusal extends Refusal {
+export interface ShareAcquireRefusal extends Refusal {
   readonly kind: 'refused';
   readonly at: PartitionAddress;
 }
@@ -107,7 +107,7 @@ export interface PeekedJob extends JobStatus {
  * Asks a partition leader about a share group's jobs (records): the one at `offset` if that is
  * given, or else the first `limit` unfinished ones.
  */
-export interface ShareQuery extends SharePartitionId {
+export interface ShareGroupJobQuery extends SharePartitionId {
   readonly offset?: number;
   readonly limit?: number;
   /** With `limit`: the lowest offset to list, and the only state. Leaders ignore both below `JOB_NAMES_LEVEL`. */
@@ -150,7 +150,7 @@ export interface SharePartitionDescription extends PartitionAddress {
   readonly stall?: (ShareStall & { readonly key: Uint8Array | undefined }) | undefined;
 }
 
-const at = object(ADDRESS_SCHEMA);
+const at = object(PARTITION_ADDRESS_SCHEMA);
 const member = {
   group: string,
   member: string,
@@ -167,9 +167,9 @@ const acquired = object({
   ranges: array(object({ ...range, deliveryCount: number })),
 });
 
-export const PROXY_ACQUIRE: CallDefinition<
-  { id: string; request: WithCaller<AcquireRequest> },
-  AcquireOutcome
+export const PROXY_SHARE_ACQUIRE_CALL: BrokerCallDefinition<
+  { id: string; request: WithCaller<ShareAcquireRequest> },
+  ShareAcquireOutcome
 > = {
   name: 'proxy.acquire',
   request: object({
@@ -190,8 +190,8 @@ export const PROXY_ACQUIRE: CallDefinition<
   }),
 };
 
-/** Cancels a `PROXY_ACQUIRE` call that waits for records. The request is the `id` of that call. */
-export const PROXY_CANCEL_ACQUIRE: CallDefinition<string, void> = {
+/** Cancels a `PROXY_SHARE_ACQUIRE_CALL` call that waits for records. The request is the `id` of that call. */
+export const PROXY_SHARE_CANCEL_ACQUIRE_CALL: BrokerCallDefinition<string, void> = {
   name: 'proxy.cancelAcquire',
   request: string,
   response: nothing,
@@ -206,7 +206,7 @@ const acknowledgement = union(
   object({ type: oneOf('postpone'), ...range, delayMs: number }),
 );
 
-export const PROXY_ACKNOWLEDGE: CallDefinition<
+export const PROXY_SHARE_ACKNOWLEDGE_CALL: BrokerCallDefinition<
   WithCaller<AcknowledgeRequest>,
   Refusal | undefined
 > = {
@@ -215,28 +215,28 @@ export const PROXY_ACKNOWLEDGE: CallDefinition<
   response: optional(object(REFUSAL_SCHEMA)),
 };
 
-export const PROXY_RELEASE_ALL: CallDefinition<WithCaller<ShareMember>, void> = {
+export const PROXY_SHARE_RELEASE_ALL_CALL: BrokerCallDefinition<WithCaller<ShareMember>, void> = {
   name: 'proxy.releaseAll',
   request: object(member),
   response: nothing,
 };
 
-export const APPEND_DEAD_LETTERS: CallDefinition<
+export const APPEND_DEAD_LETTERS: BrokerCallDefinition<
   PartitionAddress & { readonly batch: Uint8Array },
   null
 > = {
   name: 'appendDeadLetters',
-  request: object({ ...ADDRESS_SCHEMA, batch: bytes }),
+  request: object({ ...PARTITION_ADDRESS_SCHEMA, batch: bytes }),
   response: nothing,
 };
 
-export const LOAD_SHARES: CallDefinition<readonly SharePartitionId[], null> = {
+export const LOAD_SHARE_PARTITIONS_CALL: BrokerCallDefinition<readonly SharePartitionId[], null> = {
   name: 'loadShares',
   request: array(object(SHARE_PARTITION_SCHEMA)),
   response: nothing,
 };
 
-export const UNLOAD_SHARE: CallDefinition<SharePartitionId, null> = {
+export const UNLOAD_SHARE_PARTITION_CALL: BrokerCallDefinition<SharePartitionId, null> = {
   name: 'unloadShare',
   request: object(SHARE_PARTITION_SCHEMA),
   response: nothing,
@@ -252,7 +252,10 @@ const stall = object({
   key: optional(bytes),
 });
 
-export const INSPECT_SHARE: CallDefinition<ShareQuery, ShareLeaderView> = {
+export const INSPECT_SHARE_PARTITION_CALL: BrokerCallDefinition<
+  ShareGroupJobQuery,
+  ShareLeaderView
+> = {
   name: 'inspectShare',
   request: object({
     ...SHARE_PARTITION_SCHEMA,
@@ -317,7 +320,7 @@ const lockedJobs = object({
   records: array(RECORD_SCHEMA),
 });
 
-export const QUEUE_WORKER_STREAM: StreamDefinition<
+export const QUEUE_WORKER_STREAM: BrokerStreamDefinition<
   Caller,
   ReceivedWorkRequest,
   ReceivedWorkResponse
@@ -328,7 +331,7 @@ export const QUEUE_WORKER_STREAM: StreamDefinition<
     open: optional(open),
     clockMs: number,
     credits: array(object({ topic: number, change: number })),
-    acknowledgements: array(object({ id: number, action, ...ADDRESS_SCHEMA, ...range })),
+    acknowledgements: array(object({ id: number, action, ...PARTITION_ADDRESS_SCHEMA, ...range })),
     stop: boolean,
     leave: boolean,
     claims: optional(array(claim)),
@@ -347,10 +350,10 @@ export const QUEUE_WORKER_STREAM: StreamDefinition<
     takesClaims: optional(boolean),
     isUnordered: optional(boolean),
     claims: optional(array(object({ ...outcome, refused: array(object(outcome)) }))),
-    cancelled: optional(array(object({ ...ADDRESS_SCHEMA, offset: number }))),
+    cancelled: optional(array(object({ ...PARTITION_ADDRESS_SCHEMA, offset: number }))),
     problems: optional(array(object(READER_PROBLEM_SCHEMA))),
     leaders: optional(array(object({ topicId: string, partitions: array(newLeader) }))),
-    lost: optional(array(object({ ...ADDRESS_SCHEMA, offset: number }))),
+    lost: optional(array(object({ ...PARTITION_ADDRESS_SCHEMA, offset: number }))),
     allowsRest: optional(boolean),
   }),
 };

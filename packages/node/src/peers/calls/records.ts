@@ -5,13 +5,13 @@ import type {
   LeaderFetchResult,
   LeaderAppend,
   LeaderFetch,
-  LeaderLookUps,
-  OffsetAnswer,
+  LeaderOffsetLookUps,
+  OffsetLookUpResult,
 } from '../leaders.ts';
-import { ADDRESS_SCHEMA, CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
+import { PARTITION_ADDRESS_SCHEMA, CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
 import type { Caller } from './common.ts';
 import { array, boolean, bytes, number, object, oneOf, optional, string, union } from './schema.ts';
-import type { CallDefinition, Schema } from './schema.ts';
+import type { BrokerCallDefinition, BrokerCallSchema } from './schema.ts';
 
 export interface RecordHeader {
   readonly key: string;
@@ -48,7 +48,7 @@ export interface TopicRef {
   readonly topic?: string;
 }
 
-export const RECORD_SCHEMA: Schema<ConsumedRecord> = object({
+export const RECORD_SCHEMA: BrokerCallSchema<ConsumedRecord> = object({
   partition: number,
   offset: number,
   leaderEpoch: number,
@@ -61,10 +61,10 @@ export const RECORD_SCHEMA: Schema<ConsumedRecord> = object({
 const refused = { kind: oneOf('refused'), ...REFUSAL_SCHEMA };
 const upTo = oneOf('committed', 'stable');
 
-export const RELAY_APPEND: CallDefinition<LeaderAppend, AppendAnswer> = {
+export const LEADER_RELAY_APPEND_CALL: BrokerCallDefinition<LeaderAppend, AppendAnswer> = {
   name: 'relay.append',
   request: object({
-    ...ADDRESS_SCHEMA,
+    ...PARTITION_ADDRESS_SCHEMA,
     acks: number,
     timeoutMs: number,
     batch: bytes,
@@ -86,7 +86,7 @@ export const RELAY_APPEND: CallDefinition<LeaderAppend, AppendAnswer> = {
 };
 
 const position = object({
-  ...ADDRESS_SCHEMA,
+  ...PARTITION_ADDRESS_SCHEMA,
   offset: number,
   lastEpoch: optional(number),
   maxBytes: number,
@@ -94,24 +94,30 @@ const position = object({
 });
 const aborted = array(object({ producerId: number, firstOffset: number, lastOffset: number }));
 
-export const RELAY_FETCH: CallDefinition<LeaderFetch, readonly LeaderFetchResult[]> = {
+export const LEADER_RELAY_FETCH_CALL: BrokerCallDefinition<
+  LeaderFetch,
+  readonly LeaderFetchResult[]
+> = {
   name: 'relay.fetch',
   request: object({ partitions: array(position), upTo, maxWaitMs: number, maxBytes: number }),
   response: array(
     union(
-      object({ kind: oneOf('records'), ...ADDRESS_SCHEMA, batches: bytes, aborted }),
-      object({ kind: oneOf('diverging'), ...ADDRESS_SCHEMA, endOffset: number }),
-      object({ ...refused, ...ADDRESS_SCHEMA }),
+      object({ kind: oneOf('records'), ...PARTITION_ADDRESS_SCHEMA, batches: bytes, aborted }),
+      object({ kind: oneOf('diverging'), ...PARTITION_ADDRESS_SCHEMA, endOffset: number }),
+      object({ ...refused, ...PARTITION_ADDRESS_SCHEMA }),
     ),
   ),
 };
 
-export const RELAY_OFFSETS: CallDefinition<LeaderLookUps, readonly OffsetAnswer[]> = {
+export const LEADER_RELAY_OFFSETS_CALL: BrokerCallDefinition<
+  LeaderOffsetLookUps,
+  readonly OffsetLookUpResult[]
+> = {
   name: 'relay.offsets',
   request: object({
     lookUps: array(
       object({
-        ...ADDRESS_SCHEMA,
+        ...PARTITION_ADDRESS_SCHEMA,
         spec: union(number, oneOf('earliest', 'latest')),
         isHidden: optional(boolean),
         endOfEpoch: optional(number),
@@ -125,19 +131,19 @@ export const RELAY_OFFSETS: CallDefinition<LeaderLookUps, readonly OffsetAnswer[
 /**
  * Asks a leader to delete the records before an offset. The response is the new log start offset.
  */
-export const DELETE_RECORDS: CallDefinition<
+export const DELETE_RECORDS: BrokerCallDefinition<
   { caller: Caller; deletion: DeleteRecordsTarget },
   number
 > = {
   name: 'deleteRecords',
   request: object({
     caller: CALLER_SCHEMA,
-    deletion: object({ ...ADDRESS_SCHEMA, topic: optional(string), before: number }),
+    deletion: object({ ...PARTITION_ADDRESS_SCHEMA, topic: optional(string), before: number }),
   }),
   response: number,
 };
 
-export const AUDIT_APPEND: CallDefinition<{ readonly batch: Uint8Array }, object> = {
+export const AUDIT_APPEND: BrokerCallDefinition<{ readonly batch: Uint8Array }, object> = {
   name: 'audit.append',
   request: object({ batch: bytes }),
   response: object({}),

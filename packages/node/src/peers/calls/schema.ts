@@ -33,10 +33,10 @@ type DataKeys<Value> = {
     : Key;
 }[keyof Value];
 
-export type Schema<Value> = Checker<Wire<Value>>;
-export type Fields<Value> = { readonly [Key in DataKeys<Value>]: Schema<Value[Key]> };
+export type BrokerCallSchema<Value> = Checker<Wire<Value>>;
+export type Fields<Value> = { readonly [Key in DataKeys<Value>]: BrokerCallSchema<Value[Key]> };
 
-export interface AnySchema {
+export interface AnyBrokerCallSchema {
   /**
    * Returns undefined if `value` is valid. Otherwise returns the path within it and what is wrong
    * there, such as `.offsets[0].topic is not a string`.
@@ -49,7 +49,7 @@ export interface AnySchema {
   readonly describe: (path: string) => string[];
 }
 
-interface Checker<in out Value> extends AnySchema {
+interface Checker<in out Value> extends AnyBrokerCallSchema {
   /** A phantom field that is never set. It makes the compiler require exactly `Value`, not a subtype or supertype. */
   readonly type?: (value: Value) => Value;
 }
@@ -57,20 +57,20 @@ interface Checker<in out Value> extends AnySchema {
 type ValueOf<Of> = Of extends Checker<infer Value> ? Value : never;
 type ValuesOf<Of> = { readonly [Key in keyof Of]: ValueOf<Of[Key]> };
 
-export interface CallDefinition<Request, Response> {
+export interface BrokerCallDefinition<Request, Response> {
   readonly name: string;
-  readonly request: Schema<Request>;
-  readonly response: Schema<Response> | ((request: Request) => AnySchema);
+  readonly request: BrokerCallSchema<Request>;
+  readonly response: BrokerCallSchema<Response> | ((request: Request) => AnyBrokerCallSchema);
 }
 
 /**
  * Declares a stream between brokers. The broker that opens it sends `head` once, and then requests.
  */
-export interface StreamDefinition<Head, Request, Response> {
+export interface BrokerStreamDefinition<Head, Request, Response> {
   readonly name: string;
-  readonly head: Schema<Head>;
-  readonly request: Schema<Request>;
-  readonly response: Schema<Response>;
+  readonly head: BrokerCallSchema<Head>;
+  readonly request: BrokerCallSchema<Request>;
+  readonly response: BrokerCallSchema<Response>;
 }
 
 /**
@@ -96,7 +96,7 @@ export function parseJson(
  * in the error.
  */
 export function validateAgainstSchema<Value>(
-  schema: AnySchema,
+  schema: AnyBrokerCallSchema,
   value: unknown,
   what: string,
 ): Value {
@@ -106,12 +106,12 @@ export function validateAgainstSchema<Value>(
 }
 
 export const validateCallRequest = <Request, Response>(
-  { name, request }: CallDefinition<Request, Response>,
+  { name, request }: BrokerCallDefinition<Request, Response>,
   value: unknown,
 ): Request => validateAgainstSchema(request, value, `"${name}": request`);
 
 export const validateCallResponse = <Request, Response>(
-  { name, response }: CallDefinition<Request, Response>,
+  { name, response }: BrokerCallDefinition<Request, Response>,
   request: Request,
   value: unknown,
 ): Response =>
@@ -121,7 +121,7 @@ export const validateCallResponse = <Request, Response>(
     `"${name}": response`,
   );
 
-const scalar = (name: string, accepts: (value: unknown) => boolean): AnySchema => ({
+const scalar = (name: string, accepts: (value: unknown) => boolean): AnyBrokerCallSchema => ({
   validate: (value) => (accepts(value) ? undefined : ` is not ${name}`),
   describe: (path) => [`${path}: ${name}`],
 });
@@ -172,10 +172,10 @@ export const record = <Item>(item: Checker<Item>): Checker<Readonly<Record<strin
 });
 
 /** Returns the schema of an object with these fields, or of a tuple if `fields` is an array. */
-export function object<const Of extends Readonly<Record<string, AnySchema>> | readonly AnySchema[]>(
-  fields: Of,
-): Checker<ValuesOf<Of>> {
-  const entries = Object.entries<AnySchema>(fields);
+export function object<
+  const Of extends Readonly<Record<string, AnyBrokerCallSchema>> | readonly AnyBrokerCallSchema[],
+>(fields: Of): Checker<ValuesOf<Of>> {
+  const entries = Object.entries<AnyBrokerCallSchema>(fields);
   const isTuple = Array.isArray(fields);
   return {
     validate(value) {
@@ -200,7 +200,7 @@ export function object<const Of extends Readonly<Record<string, AnySchema>> | re
   };
 }
 
-export const union = <Members extends readonly AnySchema[]>(
+export const union = <Members extends readonly AnyBrokerCallSchema[]>(
   ...members: Members
 ): Checker<ValueOf<Members[number]>> => ({
   validate: (value) =>

@@ -4,7 +4,7 @@ import type { Caller } from './common.ts';
 import type { ConsumedRecord } from './records.ts';
 import { RECORD_SCHEMA } from './records.ts';
 import { array, boolean, number, object, oneOf, optional, string } from './schema.ts';
-import type { CallDefinition } from './schema.ts';
+import type { BrokerCallDefinition } from './schema.ts';
 
 /** The conditions of a search. A record must meet all that are set. */
 export interface SearchFilter {
@@ -92,7 +92,7 @@ const skipped = object({
   detail: string,
 });
 
-export const SEARCH_CALL: CallDefinition<LeaderSearchRequest, SearchResult> = {
+export const SEARCH_CALL: BrokerCallDefinition<LeaderSearchRequest, SearchResult> = {
   name: 'search.v2',
   request: object({
     topic: string,
@@ -117,7 +117,7 @@ export const SEARCH_CALL: CallDefinition<LeaderSearchRequest, SearchResult> = {
 };
 
 /** The search call under its earlier name, which only brokers of version 0.1.0 use. */
-export const LEGACY_SEARCH_CALL: CallDefinition<LeaderSearchRequest, SearchResult> = {
+export const LEGACY_SEARCH_CALL: BrokerCallDefinition<LeaderSearchRequest, SearchResult> = {
   ...SEARCH_CALL,
   name: 'search',
 };

@@ -1,48 +1,51 @@
 /** A call to a coordinator has a `kind`, which selects the schemas of its request and its response. */
 import { ApiError } from '@relevo/base/errors';
-import type { CallTable, ResponseOf } from '@relevo/coordination/shard';
+import type { CoordinatorCallTable, ResponseOf } from '@relevo/coordination/shard';
 import { number, object, string } from './schema.ts';
-import type { AnySchema, CallDefinition, Schema } from './schema.ts';
+import type { AnyBrokerCallSchema, BrokerCallDefinition, BrokerCallSchema } from './schema.ts';
 
 /**
  * The request and response schemas for each kind of call to a coordinator. `local` marks a kind
  * that only the coordinator's own broker calls.
  */
-export type SchemasByCallKind<Calls extends CallTable<Calls>> = {
+export type SchemasByCallKind<Calls extends CoordinatorCallTable<Calls>> = {
   readonly [Kind in keyof Calls]:
-    | readonly [request: Schema<Calls[Kind][0]>, response: Schema<Calls[Kind][1]>]
+    | readonly [
+        request: BrokerCallSchema<Calls[Kind][0]>,
+        response: BrokerCallSchema<Calls[Kind][1]>,
+      ]
     | 'local';
 };
 
-export interface KindRequest<Calls extends CallTable<Calls>> {
+export interface KindTaggedRequest<Calls extends CoordinatorCallTable<Calls>> {
   readonly kind: keyof Calls;
   readonly request: Calls[keyof Calls][0];
 }
 
-export type ShardRequest<Calls extends CallTable<Calls>> = KindRequest<Calls> & {
+export type ShardRequest<Calls extends CoordinatorCallTable<Calls>> = KindTaggedRequest<Calls> & {
   readonly partition: number;
 };
 
 /** Declares the inter-broker RPC to the coordinators of one internal topic. The RPC is named after that topic. */
-export type ShardCall<Calls extends CallTable<Calls>> = CallDefinition<
+export type ShardCall<Calls extends CoordinatorCallTable<Calls>> = BrokerCallDefinition<
   ShardRequest<Calls>,
   ResponseOf<Calls>
 >;
 
-export const shardCall = <Calls extends CallTable<Calls>>(
+export const shardCall = <Calls extends CoordinatorCallTable<Calls>>(
   topic: string,
   kinds: SchemasByCallKind<NoInfer<Calls>>,
-): ShardCall<Calls> => callByKind(topic, kinds, { partition: number });
+): ShardCall<Calls> => defineCallByRequestKind(topic, kinds, { partition: number });
 
 /**
  * Declares a call whose schemas depend on the `kind` in its request. `fields` are further fields of
  * the message, beside `kind` and `request`.
  */
-export function callByKind<Request extends { readonly kind: PropertyKey }, Response>(
+export function defineCallByRequestKind<Request extends { readonly kind: PropertyKey }, Response>(
   name: string,
-  kinds: Readonly<Record<string, readonly [AnySchema, AnySchema] | 'local'>>,
-  fields: Readonly<Record<string, AnySchema>> = {},
-): CallDefinition<Request, Response> {
+  kinds: Readonly<Record<string, readonly [AnyBrokerCallSchema, AnyBrokerCallSchema] | 'local'>>,
+  fields: Readonly<Record<string, AnyBrokerCallSchema>> = {},
+): BrokerCallDefinition<Request, Response> {
   const envelope = object({ ...fields, kind: string });
   const remote = new Map(
     Object.entries(kinds).flatMap(([kind, pair]) =>
@@ -51,7 +54,7 @@ export function callByKind<Request extends { readonly kind: PropertyKey }, Respo
         : [[kind, { request: object({ request: pair[0] }), response: pair[1] }] as const],
     ),
   );
-  const schemasOf = ({ kind }: Request): Record<'request' | 'response', AnySchema> => {
+  const schemasOf = ({ kind }: Request): Record<'request' | 'response', AnyBrokerCallSchema> => {
     const schemas = remote.get(String(kind));
     if (schemas !== undefined) return schemas;
     const message = `this broker does not know the call "${String(kind)}": it may run an older version`;

@@ -1,9 +1,12 @@
 /** Calls to the coordinators that store the state of queues. */
-import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
+import type {
+  ShareCoordinatorCalls,
+  SharePartitionId,
+} from '@relevo/coordination/shares/share-calls';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { FINISHED_STATES } from '@relevo/domain/queue-headers';
-import { ADDRESS_SCHEMA } from './common.ts';
+import { PARTITION_ADDRESS_SCHEMA } from './common.ts';
 import {
   array,
   boolean,
@@ -21,7 +24,7 @@ import type { ShardCall } from './shard-call.ts';
 
 export const SHARE_PARTITION_SCHEMA: Fields<SharePartitionId> = {
   group: string,
-  ...ADDRESS_SCHEMA,
+  ...PARTITION_ADDRESS_SCHEMA,
 };
 export const JOB_STATUS_SCHEMA: Fields<JobStatus> = {
   state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
@@ -50,7 +53,12 @@ const state = {
   window: object({ startOffset: number, endOffset: number, ranges: array(range) }),
   claimants: optional(array(object({ memberId: string, sinceEpoch: number }))),
   deadLetters: optional(
-    object({ ...ADDRESS_SCHEMA, producerId: number, sequence: number, offsets: array(number) }),
+    object({
+      ...PARTITION_ADDRESS_SCHEMA,
+      producerId: number,
+      sequence: number,
+      offsets: array(number),
+    }),
   ),
 };
 const pages = array(object({ page: number, jobs: bytes, delays: optional(bytes) }));
@@ -61,9 +69,9 @@ const event = object({
   deliveryCount: number,
   data: optional(bytes),
 });
-const starts = array(object({ ...ADDRESS_SCHEMA, startOffset: number }));
+const starts = array(object({ ...PARTITION_ADDRESS_SCHEMA, startOffset: number }));
 
-export const SHARE_SHARD_CALL: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, {
+export const SHARE_SHARD_CALL: ShardCall<ShareCoordinatorCalls> = shardCall(SHARE_STATE_TOPIC, {
   open: [
     object({ ...opener, startOffset: optional(number) }),
     object({
@@ -104,7 +112,9 @@ export const SHARE_SHARD_CALL: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOP
       only: optional(object({ partition: number, state: oneOf(...FINISHED_STATES), from: number })),
     }),
     object({
-      jobs: array(object({ ...ADDRESS_SCHEMA, offset: number, attempts: number, error: string })),
+      jobs: array(
+        object({ ...PARTITION_ADDRESS_SCHEMA, offset: number, attempts: number, error: string }),
+      ),
       total: number,
     }),
   ],

@@ -1,8 +1,8 @@
 /** Calls between brokers on behalf of HTTP clients, whose next request may reach another broker. */
-import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
-import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import { IDEMPOTENCY_KEYS_TOPIC } from '@relevo/coordination/carried/entries';
+import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { array, boolean, nothing, number, object, optional, string } from './schema.ts';
-import type { CallDefinition } from './schema.ts';
+import type { BrokerCallDefinition } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
@@ -11,7 +11,7 @@ export interface GroupTopicRef {
   readonly topic: string;
 }
 
-export interface PartitionSpan extends CommittedPosition {
+export interface LeasedPartitionRange extends CommittedPosition {
   readonly to: number;
 }
 
@@ -29,10 +29,10 @@ export interface CommittedPosition {
  * The offset ranges that an HTTP consumer has received in one request. They are leased to it, so
  * that other consumers of its group do not get them while it processes them.
  */
-export interface TakenRanges extends GroupTopicRef {
+export interface LeasedOffsetRanges extends GroupTopicRef {
   readonly id: string;
   readonly topicId: string;
-  readonly spans: readonly PartitionSpan[];
+  readonly spans: readonly LeasedPartitionRange[];
 }
 
 export type GroupProgress = readonly (CommittedPosition & { readonly isLeased: boolean })[];
@@ -42,35 +42,38 @@ const committed = { partition: number, from: number, committedMs: number };
 const spans = array(object({ ...committed, to: number }));
 const taken = { ...inGroup, id: string, topicId: string, spans };
 
-export const LEASES_PROGRESS: CallDefinition<GroupTopicRef, GroupProgress> = {
+export const OFFSET_LEASES_PROGRESS_CALL: BrokerCallDefinition<GroupTopicRef, GroupProgress> = {
   name: 'leases.progress',
   request: object(inGroup),
   response: array(object({ ...committed, isLeased: boolean })),
 };
 
-export const LEASES_ACQUIRE: CallDefinition<
-  TakenRanges & { readonly leaseMs: number },
-  readonly PartitionSpan[]
+export const OFFSET_LEASES_ACQUIRE_CALL: BrokerCallDefinition<
+  LeasedOffsetRanges & { readonly leaseMs: number },
+  readonly LeasedPartitionRange[]
 > = {
   name: 'leases.acquire',
   request: object({ ...taken, leaseMs: number }),
   response: spans,
 };
 
-export const LEASES_COMMIT: CallDefinition<TakenRanges, boolean> = {
+export const OFFSET_LEASES_COMMIT_CALL: BrokerCallDefinition<LeasedOffsetRanges, boolean> = {
   name: 'leases.commit',
   request: object(taken),
   response: boolean,
 };
 
 /** Waits until the called broker has applied the metadata log up to the index in the request. */
-export const AWAIT_METADATA_CALL: CallDefinition<number, void> = {
+export const AWAIT_METADATA_CALL: BrokerCallDefinition<number, void> = {
   name: 'untilMetadata',
   request: number,
   response: nothing,
 };
 
-export const IDEMPOTENCY_SHARD_CALL: ShardCall<KeyCalls> = shardCall(KEYS_TOPIC, {
-  swap: [object({ key: string, expected: optional(string), value: string }), string],
-  get: [object({ key: string }), string],
-});
+export const IDEMPOTENCY_SHARD_CALL: ShardCall<IdempotencyKeyCalls> = shardCall(
+  IDEMPOTENCY_KEYS_TOPIC,
+  {
+    swap: [object({ key: string, expected: optional(string), value: string }), string],
+    get: [object({ key: string }), string],
+  },
+);

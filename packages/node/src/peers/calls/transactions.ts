@@ -6,7 +6,7 @@ import type {
   PartitionAddress,
   TransactionMarker,
 } from '@relevo/replicas/partition-io';
-import { ADDRESS_SCHEMA } from './common.ts';
+import { PARTITION_ADDRESS_SCHEMA } from './common.ts';
 import {
   array,
   boolean,
@@ -18,7 +18,7 @@ import {
   string,
   union,
 } from './schema.ts';
-import type { CallDefinition } from './schema.ts';
+import type { BrokerCallDefinition } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
@@ -84,7 +84,7 @@ export const TRANSACTION_SHARD_CALL: ShardCall<TransactionCalls> = shardCall(TRA
     object({
       ...id,
       ...producer,
-      partitions: array(object(ADDRESS_SCHEMA)),
+      partitions: array(object(PARTITION_ADDRESS_SCHEMA)),
       verifyOnly: boolean,
       version: number,
     }),
@@ -109,10 +109,10 @@ export const TRANSACTION_SHARD_CALL: ShardCall<TransactionCalls> = shardCall(TRA
   markersWritten: 'local',
 });
 
-export const WRITE_MARKER: CallDefinition<WriteMarkerRequest, void> = {
+export const WRITE_TRANSACTION_MARKER_CALL: BrokerCallDefinition<WriteMarkerRequest, void> = {
   name: 'writeMarker',
   request: object({
-    ...ADDRESS_SCHEMA,
+    ...PARTITION_ADDRESS_SCHEMA,
     leaderEpoch: number,
     orderId: number,
     marker: object({ ...producer, result, coordinatorEpoch: number, transactionVersion: number }),
@@ -130,7 +130,7 @@ const partitionProducer = object({
   transaction: optional(object({ firstOffset: number, startedMs: number })),
 });
 
-export const DESCRIBE_PRODUCERS: CallDefinition<
+export const DESCRIBE_PRODUCERS: BrokerCallDefinition<
   readonly NamedPartition[],
   readonly PartitionProducer[]
 > = {
@@ -139,7 +139,7 @@ export const DESCRIBE_PRODUCERS: CallDefinition<
   response: array(partitionProducer),
 };
 
-export const FIND_HANGING_TRANSACTIONS: CallDefinition<
+export const FIND_HANGING_TRANSACTIONS: BrokerCallDefinition<
   HangingTransactionFilter,
   readonly PartitionProducer[]
 > = {
@@ -148,7 +148,10 @@ export const FIND_HANGING_TRANSACTIONS: CallDefinition<
   response: array(partitionProducer),
 };
 
-export const ABORT_HANGING_TRANSACTION: CallDefinition<HangingTransaction, PartitionProducer> = {
+export const ABORT_HANGING_TRANSACTION: BrokerCallDefinition<
+  HangingTransaction,
+  PartitionProducer
+> = {
   name: 'abortHanging',
   request: union(object({ ...named, firstOffset: number }), object({ ...named, ...producer })),
   response: partitionProducer,

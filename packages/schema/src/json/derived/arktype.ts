@@ -1,12 +1,12 @@
 /** Adapts ArkType's JSON Schema. Its converter has no hook for supported types, so notes are added afterwards. */
 import { exactJsonText } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
-import { ALL_TYPES, ANY } from '../node.ts';
+import { ALL_JSON_TYPE_BITS, ANY_JSON_SCHEMA } from '../node.ts';
 import type { SchemaNode } from '../node.ts';
 import { closableObjects } from './closed-form.ts';
 import { markComputedDefault } from './defaults.ts';
-import { addNote, allowUndefined } from './notes.ts';
-import { notJson } from './refusals.ts';
+import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
+import { typeNotInJsonError } from './refusals.ts';
 
 interface Property {
   readonly key: string;
@@ -22,7 +22,7 @@ export interface ArkType {
 }
 
 const refuse = ({ code, domain }: { code: string; domain?: string }): never => {
-  throw notJson(domain ?? (code === 'date' ? code : 'class'));
+  throw typeNotInJsonError(domain ?? (code === 'date' ? code : 'class'));
 };
 
 /** Refuses dates, classes and non-JSON primitives, which ArkType would otherwise describe as any value. */
@@ -42,7 +42,7 @@ export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
     arrayPostfix({ base, elements }: { base: JsonObject; elements: JsonObject[] }): JsonObject {
       const rest = 'additionalItems' in base ? 'additionalItems' : 'items';
       base[rest] = { anyOf: [base[rest] ?? {}, ...elements] };
-      addNote(base, 'varies', 'items');
+      addJsonSchemaNote(base, 'varies', 'items');
       return base;
     },
   },
@@ -56,12 +56,12 @@ export function withOpenObjects(root: SchemaNode): string {
   for (const { raw, properties } of closableObjects(root)) {
     if (properties.size > 0 || 'patternProperties' in raw) continue;
     delete raw['properties'];
-    addNote(raw, 'varies', 'additionalProperties');
+    addJsonSchemaNote(raw, 'varies', 'additionalProperties');
   }
   return exactJsonText(root.raw);
 }
 
-export function noteArkType(type: ArkType, nodes: Iterable<SchemaNode>): void {
+export function addArkTypeSchemaNotes(type: ArkType, nodes: Iterable<SchemaNode>): void {
   const { in: input } = type;
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));
   const structures = input.select('structure');
@@ -69,7 +69,7 @@ export function noteArkType(type: ArkType, nodes: Iterable<SchemaNode>): void {
   const defaulted = type.select('structure');
   for (const { raw, pattern, properties } of nodes) {
     const keyword = pattern && keywords.get(pattern.source);
-    if (keyword) addNote(raw, 'format', keyword);
+    if (keyword) addJsonSchemaNote(raw, 'format', keyword);
     const isThis = ({ props }: (typeof structures)[number]): boolean =>
       props.length === properties.size && props.every(({ key }) => properties.has(key));
     const alike = defaulted.filter(isThis).flatMap(({ props }) => props);
@@ -86,10 +86,10 @@ export function noteArkType(type: ArkType, nodes: Iterable<SchemaNode>): void {
         // A property that accepts `undefined` becomes optional. But ignore ArkType's internal
         // copies of union branches, where the discriminator accepts anything. We detect those
         // copies by testing whether the property accepts a symbol.
-        const { types, values, inPlace } = properties.get(key) ?? ANY;
+        const { types, values, inPlace } = properties.get(key) ?? ANY_JSON_SCHEMA;
         const isCopy =
-          allows(value, Symbol.iterator) && (types !== ALL_TYPES || values || inPlace[0]);
-        if (required && !isCopy && allows(value, undefined)) allowUndefined(raw, key);
+          allows(value, Symbol.iterator) && (types !== ALL_JSON_TYPE_BITS || values || inPlace[0]);
+        if (required && !isCopy && allows(value, undefined)) makeUndefinedPropsOptional(raw, key);
       }
     }
   }

@@ -5,8 +5,8 @@
  */
 import { exactJsonText, isJsonObject } from '../../exact-json.ts';
 import type { Json, JsonObject } from '../../exact-json.ts';
-import { WorkBudget, BudgetError } from '../budget.ts';
-import { NEVER, TYPES, conjunctsOf } from '../node.ts';
+import { SchemaWorkBudget, SchemaWorkBudgetError } from '../budget.ts';
+import { NEVER, JSON_TYPE_BITS, expandAllOfAndRefs } from '../node.ts';
 import type { SchemaNode } from '../node.ts';
 
 /** Matches the JSON Schema keywords that restrict which objects are valid, unlike `title` or `description`. */
@@ -43,7 +43,7 @@ export function closableObjects(root: SchemaNode): SchemaNode[] {
   );
 }
 
-export function reachable(from: readonly SchemaNode[], budget?: WorkBudget): Set<SchemaNode> {
+export function reachable(from: readonly SchemaNode[], budget?: SchemaWorkBudget): Set<SchemaNode> {
   const all = new Set(from);
   for (const node of all) {
     const parts = [
@@ -67,7 +67,7 @@ const isNever = (schema: Json): boolean => isJsonObject(schema) && isEmpty(schem
 
 /** Merges each `allOf` of objects into one object. If the copying exceeds the work budget, none is merged. */
 function withMergedIntersections(root: SchemaNode): string {
-  const budget = new WorkBudget();
+  const budget = new SchemaWorkBudget();
   const merges = new Map<Json, JsonObject>();
   const copy = (value: Json): Json => {
     budget.spend(typeof value === 'string' ? 4 * value.length : 20);
@@ -87,7 +87,7 @@ function withMergedIntersections(root: SchemaNode): string {
     }
     return exactJsonText(copy(root.raw));
   } catch (error) {
-    if (!(error instanceof BudgetError)) throw error;
+    if (!(error instanceof SchemaWorkBudgetError)) throw error;
     return exactJsonText(root.raw);
   }
 }
@@ -96,14 +96,14 @@ function withMergedIntersections(root: SchemaNode): string {
 function merged(
   nodes: readonly SchemaNode[],
   origin: SchemaNode,
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
 ): JsonObject | undefined {
   const rulesOf = ({ raw }: SchemaNode): string[] => {
     const keywords = Object.keys(raw);
     budget.spend(20 + 5 * keywords.length);
     return keywords.filter((keyword) => RULE.test(keyword));
   };
-  const all = conjunctsOf(nodes, budget);
+  const all = expandAllOfAndRefs(nodes, budget);
   for (const node of all.filter(({ raw }) => '$ref' in raw)) {
     const inside = reachable(node.allOf, budget);
     if (inside.has(origin) || inside.has(node)) return undefined;
@@ -123,7 +123,7 @@ function merged(
   }
   const isLoose = ({ raw }: SchemaNode): boolean => isEmpty(raw['additionalProperties']);
   const isPlain = (part: SchemaNode): boolean =>
-    part.types === TYPES.object &&
+    part.types === JSON_TYPE_BITS.object &&
     'properties' in part.raw &&
     rulesOf(part).every((keyword) => MERGEABLE.includes(keyword)) &&
     (!part.raw['additionalProperties'] || isLoose(part));

@@ -1,8 +1,8 @@
 /** Detects computed defaults, such as `() => Date.now()`, by calling them. Schema libraries do not mark them. */
 import type { JsonObject } from '../../exact-json.ts';
-import { asJson, attempt } from '../parts/part.ts';
+import { jsonRoundTrip, tryConvertValue } from '../parts/part.ts';
 import { isDeepEqual } from '../deep-equal.ts';
-import { addNote } from './notes.ts';
+import { addJsonSchemaNote } from './notes.ts';
 
 const PRESENT_MS = 5_000;
 /**
@@ -14,8 +14,8 @@ const PAST_MS = Date.UTC(2025, 0);
 /** Marks the property `name` as computed if its default `make` is a function that varies or returns the time. */
 export function markComputedDefault(object: JsonObject, name: string, make: unknown): void {
   if (typeof make !== 'function') return;
-  const [first, second] = [0, 1].map(() => attempt(() => asJson(make()), undefined));
-  if (!isDeepEqual(first, second) || isPresent(first)) addNote(object, 'computed', name);
+  const [first, second] = [0, 1].map(() => tryConvertValue(() => jsonRoundTrip(make()), undefined));
+  if (!isDeepEqual(first, second) || isPresent(first)) addJsonSchemaNote(object, 'computed', name);
 }
 
 function isPresent(value: unknown): boolean {

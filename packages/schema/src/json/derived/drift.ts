@@ -2,10 +2,10 @@
  * Versions of a schema library emit different JSON Schemas for the same definition. This file
  * removes the reader's constraints that differ from the writer's only for that reason.
  */
-import type { WorkBudget } from '../budget.ts';
-import { NEVER, SchemaNode, TYPES } from '../node.ts';
-import { formatsOf } from './formats.ts';
-import { notesOf } from './notes.ts';
+import type { SchemaWorkBudget } from '../budget.ts';
+import { NEVER, SchemaNode, JSON_TYPE_BITS } from '../node.ts';
+import { jsonSchemaStringFormats } from './formats.ts';
+import { jsonSchemaNotesOf } from './notes.ts';
 
 /** Test strings for time formats: "10:00", "10:00:00", and so on up to 12 fractional digits. */
 const TIMES = [
@@ -35,7 +35,7 @@ export function normalizeDerivedSchema(
   reader: SchemaNode,
   written: readonly SchemaNode[],
   lacksNotes: boolean,
-  budget: WorkBudget,
+  budget: SchemaWorkBudget,
 ): SchemaNode {
   budget.spend(10 + reader.allOf.length);
   const result = Object.assign(new SchemaNode(), reader);
@@ -46,8 +46,8 @@ export function normalizeDerivedSchema(
   if (!lacksNotes) return result;
 
   const notes = [reader, ...written].flatMap(({ raw }) => [
-    ...notesOf(raw, 'varies'),
-    ...notesOf(raw, 'undefined').map((name) => `required.${name}`),
+    ...jsonSchemaNotesOf(raw, 'varies'),
+    ...jsonSchemaNotesOf(raw, 'undefined').map((name) => `required.${name}`),
   ]);
   budget.spend(5 * notes.length + reader.required.length * written.length);
   const varies = new Set(notes);
@@ -77,16 +77,16 @@ export function normalizeDerivedSchema(
     prefixItems.length === reader.prefixItems.length &&
     items !== NEVER;
   const tuple = stated.length === 0 && written.find(isTupleWithoutLength);
-  if (tuple) result.bounds = result.bounds.filter(({ types }) => types !== TYPES.array);
+  if (tuple) result.bounds = result.bounds.filter(({ types }) => types !== JSON_TYPE_BITS.array);
   if (tuple && !tuple.items) result.items = undefined;
   return result;
 }
 
 /** Whether both schemas check the same string format, such as datetime, and the reader's is no stricter. */
-function hasFormatOf(reader: SchemaNode, writer: SchemaNode, budget: WorkBudget): boolean {
+function hasFormatOf(reader: SchemaNode, writer: SchemaNode, budget: SchemaWorkBudget): boolean {
   if (writer.pattern?.source === reader.pattern?.source) return true;
-  const written = formatsOf(writer, budget);
-  const format = formatsOf(reader, budget).find((each) => written.includes(each));
+  const written = jsonSchemaStringFormats(writer, budget);
+  const format = jsonSchemaStringFormats(reader, budget).find((each) => written.includes(each));
   if (format === undefined) return false;
   const samples = (SAMPLES.get(format) ?? []).filter((text) =>
     writer.pattern?.matches(text, budget),

@@ -1,7 +1,7 @@
 /** Recognizes the regexes that zod, Valibot and ArkType generate for string formats such as email or UUID. */
-import type { WorkBudget } from '../budget.ts';
+import type { SchemaWorkBudget } from '../budget.ts';
 import type { SchemaNode } from '../node.ts';
-import { notesOf } from './notes.ts';
+import { jsonSchemaNotesOf } from './notes.ts';
 
 /**
  * The hashes of the regexes that zod 4.2 to 4.6, Valibot 1.2 and 1.6, and ArkType 2.1 and 3.0
@@ -56,20 +56,23 @@ const DIGESTS = Object.entries({
 const DATETIME = /^\^\(\?:\(\?:\\d\\d\[2468\]\[048\]\|[^T]{150,250}T\(\?:\(\?:\[01\]/;
 const TIME = '^(?:[01]\\d|2[0-3]):[0-5]\\d(?::[0-5]\\d(?:\\.\\d+)?)?$';
 
-export function formatsOf({ raw, pattern }: SchemaNode, budget: WorkBudget): string[] {
+export function jsonSchemaStringFormats(
+  { raw, pattern }: SchemaNode,
+  budget: SchemaWorkBudget,
+): string[] {
   if (pattern === undefined) return [];
   const { source } = pattern;
   budget.spend(50 + 3 * source.length);
-  const digest = digestOf(source);
+  const digest = fnv1a64Digest(source);
   return [
-    ...notesOf(raw, 'format').slice(0, 1),
+    ...jsonSchemaNotesOf(raw, 'format').slice(0, 1),
     ...DIGESTS.filter(([, digests]) => digests.includes(digest)).map(([format]) => format),
     ...(DATETIME.test(source) ? ['z.datetime'] : source === TIME ? ['z.time'] : []),
   ];
 }
 
 /** FNV-1a with 64 bits, over UTF-16 units. */
-export function digestOf(text: string): string {
+export function fnv1a64Digest(text: string): string {
   let hash = 0xcbf29ce484222325n;
   for (let at = 0; at < text.length; at++)
     hash = BigInt.asUintN(64, (hash ^ BigInt(text.charCodeAt(at))) * 0x100000001b3n);

@@ -27,14 +27,14 @@ const INEXACT_KEYWORDS_MAX = 8;
 const NO_NOTES: ReadonlyMap<string, string[]> = new Map();
 const parsed = new WeakMap<JsonObject, ReadonlyMap<string, string[]>>();
 
-export function addNote(schema: JsonObject, note: Note, value: string): void {
+export function addJsonSchemaNote(schema: JsonObject, note: Note, value: string): void {
   const words = typeof schema['$comment'] === 'string' ? schema['$comment'].split(' ') : [];
   const word = `relevo:${new URLSearchParams({ [note]: value }).toString()}`;
   schema['$comment'] = [...new Set([...words, word])].join(' ');
   parsed.delete(schema);
 }
 
-export function notesOf(schema: JsonObject, note: Note): readonly string[] {
+export function jsonSchemaNotesOf(schema: JsonObject, note: Note): readonly string[] {
   const comment = schema['$comment'];
   let notes = typeof comment === 'string' ? parsed.get(schema) : NO_NOTES;
   if (notes === undefined) parsed.set(schema, (notes = parse(comment as string)));
@@ -42,10 +42,10 @@ export function notesOf(schema: JsonObject, note: Note): readonly string[] {
 }
 
 /** Makes a property that accepts `undefined` optional in the JSON Schema, because JSON omits such values. */
-export function allowUndefined(object: JsonObject, name: string): void {
+export function makeUndefinedPropsOptional(object: JsonObject, name: string): void {
   const { required } = object;
   if (Array.isArray(required)) object['required'] = required.filter((each) => each !== name);
-  addNote(object, 'undefined', name);
+  addJsonSchemaNote(object, 'undefined', name);
 }
 
 function parse(comment: string): Map<string, string[]> {

@@ -1,7 +1,7 @@
 /** Error messages for zod, Valibot or ArkType schemas and values that a topic cannot use. */
 import { SchemaError } from '../../schema.ts';
 
-export const ASYNC =
+export const ASYNC_SCHEMA_MESSAGE =
   'the schema of a topic must be synchronous; do asynchronous checks before sending, or in the handler';
 
 /** For each schema library, the advice in the error about a value with an undeclared property. */
@@ -17,7 +17,7 @@ const EXAMPLES = new Map([
   ['bigint', ', as in z.string().transform(BigInt)'],
 ]);
 
-export const notJson = (type: string, where = ''): SchemaError =>
+export const typeNotInJsonError = (type: string, where = ''): SchemaError =>
   new SchemaError(
     `${where}JSON Schema cannot describe an input of the type "${type}"; take JSON and convert it${EXAMPLES.get(type) ?? ''}`,
   );

@@ -2,8 +2,8 @@
 import { types } from 'node:util';
 import type { JsonObject } from '../../exact-json.ts';
 import { markComputedDefault } from './defaults.ts';
-import { addNote, allowUndefined } from './notes.ts';
-import { notJson } from './refusals.ts';
+import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
+import { typeNotInJsonError } from './refusals.ts';
 
 interface Valibot {
   readonly type: string;
@@ -28,8 +28,8 @@ export const VALIBOT_OPTIONS: Record<string, unknown> = {
     if (!types.isRegExp(requirement) || json['pattern'] !== requirement.source) return json;
     if (/[imsv]/.test(requirement.flags)) {
       delete json['pattern'];
-      addNote(json, 'varies', 'pattern');
-    } else if (type !== 'regex' && type !== 'hash') addNote(json, 'format', `v.${type}`);
+      addJsonSchemaNote(json, 'varies', 'pattern');
+    } else if (type !== 'regex' && type !== 'hash') addJsonSchemaNote(json, 'format', `v.${type}`);
     return json;
   },
 
@@ -40,17 +40,17 @@ export const VALIBOT_OPTIONS: Record<string, unknown> = {
   }: Override<'valibotSchema'>): JsonObject {
     const { type, entries = {} } = valibotSchema;
     if (type === 'undefined' || type === 'void') return { not: {} };
-    if (errors && type !== 'record') throw notJson(type);
+    if (errors && type !== 'record') throw typeNotInJsonError(type);
     if (type === 'variant' && json['oneOf'] && !hasDistinctTags(valibotSchema)) {
       // Valibot takes the first option that fits, whereas `oneOf` refuses a value that fits two.
       json['anyOf'] = json['oneOf'];
       delete json['oneOf'];
-      addNote(json, 'varies', 'oneOf');
+      addJsonSchemaNote(json, 'varies', 'oneOf');
     }
     for (const [name, entry] of Object.entries(entries)) {
       markComputedDefault(json, name, entry.default);
       if ([json['required']].flat().includes(name) && takesUndefined(entry))
-        allowUndefined(json, name);
+        makeUndefinedPropsOptional(json, name);
     }
     return json;
   },

@@ -4,31 +4,39 @@
  */
 import { exactJsonText } from '../../exact-json.ts';
 import { SchemaError } from '../../schema.ts';
-import type { Finding } from '../../schema.ts';
-import { incompatibilities } from '../compatibility.ts';
-import { compile } from '../compile.ts';
+import type { SchemaFinding } from '../../schema.ts';
+import { jsonSchemaIncompatibilities } from '../compatibility.ts';
+import { compileJsonSchema } from '../compile.ts';
 import type { SchemaNode } from '../node.ts';
-import { compilePattern } from '../pattern.ts';
+import { compileJsonSchemaPattern } from '../pattern.ts';
 import { closableObjects, closedForm } from './closed-form.ts';
 import { normalizeDerivedSchema } from './drift.ts';
-import { digestOf } from './formats.ts';
-import { notesOf } from './notes.ts';
+import { fnv1a64Digest } from './formats.ts';
+import { jsonSchemaNotesOf } from './notes.ts';
 
 export const isDerived = (text: string): boolean => text.includes('relevo:library=');
 
 /** Lists why `reader` cannot read all that `writer` can write. `drops` lets it strip unknown properties. */
-export function compareVersions(reader: SchemaNode, writer: SchemaNode, drops = true): Finding[] {
+export function compareVersions(
+  reader: SchemaNode,
+  writer: SchemaNode,
+  drops = true,
+): SchemaFinding[] {
   const library = libraryOf(reader);
   const unnoted = [reader, writer].filter((root) => libraryOf(root) === undefined);
-  if (unnoted.length === 2) return incompatibilities(reader, writer);
+  if (unnoted.length === 2) return jsonSchemaIncompatibilities(reader, writer);
   const lacksNotes = unnoted.some(seemsDerived);
-  return incompatibilities(reader, lacksNotes && library ? (reclosed(writer) ?? writer) : writer, {
-    isTyped: library !== undefined,
-    drops: drops && library !== undefined,
-    takesFirstBranch: library !== undefined && library !== 'arktype',
-    adapt: (node, written, budget) =>
-      library || lacksNotes ? normalizeDerivedSchema(node, written, lacksNotes, budget) : node,
-  });
+  return jsonSchemaIncompatibilities(
+    reader,
+    lacksNotes && library ? (reclosed(writer) ?? writer) : writer,
+    {
+      isTyped: library !== undefined,
+      drops: drops && library !== undefined,
+      takesFirstBranch: library !== undefined && library !== 'arktype',
+      adapt: (node, written, budget) =>
+        library || lacksNotes ? normalizeDerivedSchema(node, written, lacksNotes, budget) : node,
+    },
+  );
 }
 
 /**
@@ -46,7 +54,7 @@ export function versionOfDefinition<Version extends { readonly text: string }>(
     if (root && !libraryOf(root)) root = seemsDerived(root) ? reclosed(root) : undefined;
     return root ? [{ version, root }] : [];
   });
-  const [plain] = notesOf(own.raw, 'plain');
+  const [plain] = jsonSchemaNotesOf(own.raw, 'plain');
   const reads = (reader: SchemaNode, writer: SchemaNode): boolean =>
     compareVersions(reader, writer, false).length === 0;
   // Several versions may match. Prefer the one that an older Relevo SDK would have registered: a
@@ -58,9 +66,9 @@ export function versionOfDefinition<Version extends { readonly text: string }>(
 }
 
 export const plainDigestOf = ({ raw }: SchemaNode): string =>
-  digestOf(exactJsonText(raw, { sorted: true }));
+  fnv1a64Digest(exactJsonText(raw, { sorted: true }));
 
-const libraryOf = ({ raw }: SchemaNode): string | undefined => notesOf(raw, 'library')[0];
+const libraryOf = ({ raw }: SchemaNode): string | undefined => jsonSchemaNotesOf(raw, 'library')[0];
 
 /** Guesses whether an older Relevo SDK generated this schema: it is draft 7 and forbids additional properties. */
 const seemsDerived = (root: SchemaNode): boolean =>
@@ -72,7 +80,7 @@ const reclosed = ({ raw }: SchemaNode): SchemaNode | undefined =>
   unlessInvalid(() => rootOf(exactJsonText(closedForm(exactJsonText(raw), rootOf).raw)));
 
 const rootOf = (text: string): SchemaNode =>
-  compile({ text, imports: [] }, { compilePattern }).root;
+  compileJsonSchema({ text, imports: [] }, { compilePattern: compileJsonSchemaPattern }).root;
 
 function unlessInvalid(make: () => SchemaNode): SchemaNode | undefined {
   try {

@@ -3,10 +3,10 @@ import { types } from 'node:util';
 import { isJsonObject } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
 import { SchemaError } from '../../schema.ts';
-import { pathText } from '../node.ts';
+import { jsonPathText } from '../node.ts';
 import { markComputedDefault } from './defaults.ts';
-import { addNote, allowUndefined } from './notes.ts';
-import { ASYNC, notJson } from './refusals.ts';
+import { addJsonSchemaNote, makeUndefinedPropsOptional } from './notes.ts';
+import { ASYNC_SCHEMA_MESSAGE, typeNotInJsonError } from './refusals.ts';
 
 /** The internals of a zod type such as `z.string()`, or of a check such as `.min(1)`. */
 interface Zod {
@@ -46,22 +46,23 @@ const WIDER_PATTERNS = new Map([
   ['cidrv6', '^[\\dA-Fa-f]*:[\\d.:A-Fa-f]+/\\d{1,3}$'],
 ]);
 
-export const isPreprocess = ({ _zod }: Zod): boolean =>
+export const isZodPreprocess = ({ _zod }: Zod): boolean =>
   _zod.def.in?._zod.def.transform !== undefined;
 
 export function overrideZod({ zodSchema, jsonSchema: json, path }: ZodOverride): void {
   const { def, toJSONSchema } = zodSchema._zod;
   const { type = '', values = [] } = def;
   const checks = [zodSchema, ...(def.checks ?? [])];
-  const where = path.length === 0 ? '' : `${pathText(path)}: `;
+  const where = path.length === 0 ? '' : `${jsonPathText(path)}: `;
   for (const each of [def.out, ...checks]) {
     const { fn, transform } = each?._zod.def ?? {};
-    if (types.isAsyncFunction(fn ?? transform)) throw new SchemaError(where + ASYNC);
+    if (types.isAsyncFunction(fn ?? transform)) throw new SchemaError(where + ASYNC_SCHEMA_MESSAGE);
   }
   if (toJSONSchema !== undefined) return;
   if (type === 'date' && def.coerce) json['type'] = ['string', 'number'];
-  else if (NOT_JSON.test(type)) throw notJson(type, where);
-  else if (values.some((value) => typeof value === 'bigint')) throw notJson('bigint', where);
+  else if (NOT_JSON.test(type)) throw typeNotInJsonError(type, where);
+  else if (values.some((value) => typeof value === 'bigint'))
+    throw typeNotInJsonError('bigint', where);
   else if (type === 'undefined' || type === 'void') json['not'] = {};
   else if (type === 'literal' && values.every((value) => value === undefined)) json['not'] = {};
   else if (type === 'string') nameFormats(checks, json);
@@ -88,7 +89,7 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
     }
     if (format === 'includes' && def.position !== undefined) {
       holder['pattern'] = holder['pattern'].replace(/^\^\.\{(\d+),?\}/, '^[\\s\\S]{$1,}');
-      addNote(holder, 'varies', 'pattern');
+      addJsonSchemaNote(holder, 'varies', 'pattern');
     }
     if (/^(regex|includes|starts_with|ends_with)$/.test(format)) continue;
     // Detect a custom regex, as in `z.email({ pattern })`, by comparing it with zod's default. A
@@ -102,7 +103,7 @@ function nameFormats(all: readonly Zod[], json: JsonObject): void {
     });
     if (usual._zod.def.pattern?.source !== pattern?.source && format !== 'hostname') continue;
     holder['pattern'] = WIDER_PATTERNS.get(format) ?? holder['pattern'];
-    addNote(holder, 'format', `z.${format === 'guid' ? 'uuid' : format}`);
+    addJsonSchemaNote(holder, 'format', `z.${format === 'guid' ? 'uuid' : format}`);
   }
 }
 
@@ -115,12 +116,12 @@ function stateBounds(checks: readonly Zod[], json: JsonObject): void {
     const [keyword, stricter] =
       check === 'less_than' ? ['maximum', Math.min] : ['minimum', Math.max];
     json[keyword] = stricter(Number(value), Number(json[keyword] ?? value));
-    addNote(json, 'varies', keyword);
+    addJsonSchemaNote(json, 'varies', keyword);
   }
   const [, ...divisors] = all.filter(({ check }) => check === 'multiple_of');
   if (divisors.length === 0) return;
   const allOf = divisors.map(({ value }) => ({ multipleOf: Math.abs(Number(value)) }));
-  for (const each of allOf) addNote(each, 'varies', 'multipleOf');
+  for (const each of allOf) addJsonSchemaNote(each, 'varies', 'multipleOf');
   json['allOf'] = allOf;
 }
 
@@ -130,9 +131,11 @@ function stateRequired(shape: Record<string, Zod>, json: JsonObject): void {
   if (required.length > 0 || 'required' in json) json['required'] = required;
   for (const [name, field] of fields) {
     markComputedDefault(json, name, () => defaultOf(field));
-    if (takesUndefined(field)) allowUndefined(json, name);
-    else if (layersOf(field).some((each) => isPreprocess(each) || each._zod.def.type === 'catch'))
-      addNote(json, 'varies', `required.${name}`);
+    if (takesUndefined(field)) makeUndefinedPropsOptional(json, name);
+    else if (
+      layersOf(field).some((each) => isZodPreprocess(each) || each._zod.def.type === 'catch')
+    )
+      addJsonSchemaNote(json, 'varies', `required.${name}`);
   }
 }
 
@@ -153,23 +156,23 @@ function stateKeys({ keyType, valueType, mode, partial }: Definition, json: Json
       delete json['propertyNames'];
       delete json['additionalProperties'];
     }
-    addNote(json, 'varies', 'additionalProperties');
-    addNote(json, 'varies', 'propertyNames');
+    addJsonSchemaNote(json, 'varies', 'additionalProperties');
+    addJsonSchemaNote(json, 'varies', 'propertyNames');
   } else if (keyType?._zod.def.type === 'number') {
     json['propertyNames'] = { type: 'string', pattern: '^-?\\d+(?:\\.\\d+)?$' };
-    addNote(json, 'varies', 'propertyNames');
+    addJsonSchemaNote(json, 'varies', 'propertyNames');
   }
   if (keyType?._zod.values === undefined || valueType === undefined || partial) return;
   const mayLack = isOptional(valueType) || takesUndefined(valueType);
   json['required'] = mayLack ? [] : [...keyType._zod.values].map(String);
-  addNote(json, 'varies', 'required');
+  addJsonSchemaNote(json, 'varies', 'required');
 }
 
 /** Lists a zod type and all types that it wraps through `catch`, `pipe`, `nullable`, `readonly` or a union. */
 function layersOf(type: Zod): Zod[] {
   const { def } = type._zod;
   if (!/^(catch|pipe|nullable|readonly|union)$/.test(def.type ?? '')) return [type];
-  const inner = def.options ?? def.innerType ?? (isPreprocess(type) ? def.out : def.in) ?? [];
+  const inner = def.options ?? def.innerType ?? (isZodPreprocess(type) ? def.out : def.in) ?? [];
   return [type, ...[inner].flat().flatMap(layersOf)];
 }
 

@@ -1,6 +1,6 @@
-/** Exposes the structure of an ArkType schema as library-independent `Part` objects. */
-import { INVALID, Part, cachedParts } from './part.ts';
-import type { Shape, Step } from './part.ts';
+/** Exposes the structure of an ArkType schema as library-independent `LibrarySubschema` objects. */
+import { REJECTED_BY_SUBSCHEMA, LibrarySubschema, memoizeSubschemas } from './part.ts';
+import type { SubschemaShape, JsonPathStep } from './part.ts';
 
 /** An internal node of ArkType. Each kind has only some of these fields. */
 export interface ArkNode {
@@ -30,26 +30,27 @@ interface Structure {
   };
 }
 
-export const arkPart: (node: ArkNode) => Part = cachedParts((node) => ({
+export const arkTypeSubschema: (node: ArkNode) => LibrarySubschema = memoizeSubschemas((node) => ({
   run(given) {
     const { value, issues } = node['~standard'].validate(given);
-    return issues ? INVALID : value;
+    return issues ? REJECTED_BY_SUBSCHEMA : value;
   },
   shape: () => shapeOf(node),
   reverse: (output) => node.encode(output),
 }));
 
-function shapeOf(node: ArkNode): Shape {
-  if (node.kind === 'alias') return { kind: 'wrapper', inner: arkPart(node.resolution) };
-  if (node.kind === 'union') return { kind: 'union', optionsFor: () => node.branches.map(arkPart) };
+function shapeOf(node: ArkNode): SubschemaShape {
+  if (node.kind === 'alias') return { kind: 'wrapper', inner: arkTypeSubschema(node.resolution) };
+  if (node.kind === 'union')
+    return { kind: 'union', optionsFor: () => node.branches.map(arkTypeSubschema) };
   if (node.kind === 'morph') return pipeOf([node.inner.in ?? [], node.inner.morphs].flat());
   const { structure } = node;
   if (structure === undefined) return { kind: 'leaf' };
   if (!structure.sequence?.postfix) return containerOf(structure);
   // In a tuple like [...string[], number], an index's type depends on the array's length.
-  const sized = (length: number): Part =>
-    new Part({
-      run: (value) => arkPart(node).run(value),
+  const sized = (length: number): LibrarySubschema =>
+    new LibrarySubschema({
+      run: (value) => arkTypeSubschema(node).run(value),
       shape: () => containerOf(structure, length),
     });
   return {
@@ -58,42 +59,43 @@ function shapeOf(node: ArkNode): Shape {
   };
 }
 
-function pipeOf([first, ...later]: readonly Stage[]): Shape {
+function pipeOf([first, ...later]: readonly Stage[]): SubschemaShape {
   const last = later.pop();
   if (!isType(first)) return { kind: 'leaf' };
-  const inner = arkPart(later.length === 0 ? first : first.pipe(...later));
-  return { kind: 'pipe', inner, next: isType(last) ? arkPart(last) : undefined };
+  const inner = arkTypeSubschema(later.length === 0 ? first : first.pipe(...later));
+  return { kind: 'pipe', inner, next: isType(last) ? arkTypeSubschema(last) : undefined };
 }
 
 const isType = (stage: Stage | undefined): stage is ArkNode =>
   stage !== undefined && 'kind' in stage;
 
-function containerOf({ props, index = [], sequence = {} }: Structure, length = 0): Shape {
+function containerOf({ props, index = [], sequence = {} }: Structure, length = 0): SubschemaShape {
   const { prefix = [], defaultables = [], optionals = [], variadic, postfix = [] } = sequence;
   const items = [
-    ...prefix.map(arkPart),
+    ...prefix.map(arkTypeSubschema),
     ...defaultables.map((item) => withDefault(...item)),
-    ...optionals.map(arkPart),
+    ...optionals.map(arkTypeSubschema),
   ];
-  const members = new Map<Step, Part>(items.entries());
+  const members = new Map<JsonPathStep, LibrarySubschema>(items.entries());
   const postfixStart = Math.max(items.length, length - postfix.length);
-  for (const [at, item] of postfix.entries()) members.set(postfixStart + at, arkPart(item));
+  for (const [at, item] of postfix.entries())
+    members.set(postfixStart + at, arkTypeSubschema(item));
   for (const prop of props) members.set(prop.key, withDefault(prop.value, prop.default));
   return {
     kind: 'container',
     declared: [...members.keys()],
     at(step) {
       const rest = variadic ?? index.find(({ signature }) => signature.allows(step))?.value;
-      return members.get(step) ?? (rest && arkPart(rest));
+      return members.get(step) ?? (rest && arkTypeSubschema(rest));
     },
   };
 }
 
-function withDefault(node: ArkNode, given: unknown): Part {
-  const inner = arkPart(node);
+function withDefault(node: ArkNode, given: unknown): LibrarySubschema {
+  const inner = arkTypeSubschema(node);
   if (given === undefined) return inner;
   const makeDefault = (): unknown => (typeof given === 'function' ? given() : given);
-  return new Part({
+  return new LibrarySubschema({
     run: (value) => inner.run(value === undefined ? makeDefault() : value),
     shape: () => ({
       kind: 'wrapper',

@@ -1,7 +1,7 @@
-/** Exposes the structure of a Valibot schema as library-independent `Part` objects. */
+/** Exposes the structure of a Valibot schema as library-independent `LibrarySubschema` objects. */
 import type { StandardSchema } from '../standard-schema.ts';
-import { INVALID, Part, cachedParts } from './part.ts';
-import type { Shape, Step } from './part.ts';
+import { REJECTED_BY_SUBSCHEMA, LibrarySubschema, memoizeSubschemas } from './part.ts';
+import type { SubschemaShape, JsonPathStep } from './part.ts';
 
 interface Dataset {
   readonly value: unknown;
@@ -35,7 +35,7 @@ const MAY_BE_ABSENT = ['optional', 'exact_optional', 'nullish'];
  * Returns the structure of a Valibot schema. `toStandardJsonSchema` hides the original schema, so
  * we run its converter to JSON Schema, which passes the original to our callbacks.
  */
-export function valibotPart({ '~standard': standard }: StandardSchema): Part {
+export function valibotSubschema({ '~standard': standard }: StandardSchema): LibrarySubschema {
   let items: ValibotNode[] = [];
   const onSchema = (seen: { valibotSchema: ValibotNode }): void => {
     items = [seen.valibotSchema];
@@ -47,13 +47,13 @@ export function valibotPart({ '~standard': standard }: StandardSchema): Part {
     overrideAction: (seen: { valibotAction: ValibotNode }) => void items.push(seen.valibotAction),
   };
   standard.jsonSchema.input({ target: 'draft-07', libraryOptions });
-  return new Part({
+  return new LibrarySubschema({
     run: (value) => outputOf(standard.validate(value) as Dataset),
     shape: () => ({ kind: 'pipe', inner: pipeOf(items) }),
   });
 }
 
-const outputOf = ({ value, issues }: Dataset): unknown => (issues ? INVALID : value);
+const outputOf = ({ value, issues }: Dataset): unknown => (issues ? REJECTED_BY_SUBSCHEMA : value);
 
 const runnerOf = (items: readonly ValibotNode[]) => (value: unknown) =>
   outputOf(
@@ -64,27 +64,27 @@ const runnerOf = (items: readonly ValibotNode[]) => (value: unknown) =>
     ),
   );
 
-const partOf: (node: ValibotNode) => Part = cachedParts((node) => {
+const partOf: (node: ValibotNode) => LibrarySubschema = memoizeSubschemas((node) => {
   const options = { run: runnerOf([node]), shape: () => shapeOf(node) };
   // Treat `v.record` and `v.fallback` as transforms: they can change keys or replace the value.
   return node.fallback !== undefined || node.type === 'record'
-    ? { ...options, shape: () => ({ kind: 'pipe', inner: new Part(options) }) }
+    ? { ...options, shape: () => ({ kind: 'pipe', inner: new LibrarySubschema(options) }) }
     : options;
 });
 
-function pipeOf(items: readonly ValibotNode[]): Part {
+function pipeOf(items: readonly ValibotNode[]): LibrarySubschema {
   const last = items.at(-1);
   if (last && items.length === 1) return partOf(last);
-  const shape = (): Shape => {
+  const shape = (): SubschemaShape => {
     if (last === undefined) return { kind: 'leaf' };
     const inner = pipeOf(items.slice(0, -1));
     if (last.kind === 'schema') return { kind: 'pipe', inner, next: partOf(last) };
     return last.kind === 'transformation' ? { kind: 'pipe', inner } : inner.shape;
   };
-  return new Part({ run: runnerOf(items), shape });
+  return new LibrarySubschema({ run: runnerOf(items), shape });
 }
 
-function shapeOf(node: ValibotNode): Shape {
+function shapeOf(node: ValibotNode): SubschemaShape {
   const { type, pipe, wrapped, entries = {}, items = [], default: given } = node;
   if (pipe) return pipeOf(pipe).shape;
   if (wrapped)
@@ -101,7 +101,10 @@ function shapeOf(node: ValibotNode): Shape {
     return { kind: 'union', optionsFor: () => node.options.map(partOf) };
   if (type === 'intersect') return { kind: 'intersection', sides: node.options.map(partOf) };
   if (!/object|record|array|tuple/.test(type)) return { kind: 'leaf' };
-  const members = new Map<Step, ValibotNode>([...items.entries(), ...Object.entries(entries)]);
+  const members = new Map<JsonPathStep, ValibotNode>([
+    ...items.entries(),
+    ...Object.entries(entries),
+  ]);
   const filled = Object.entries(entries).filter(
     ([, entry]) =>
       entry.fallback !== undefined ||

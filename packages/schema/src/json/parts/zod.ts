@@ -1,6 +1,6 @@
-/** Exposes the structure of a zod schema as `Part` objects, using the documented `_zod.def`. */
-import { INVALID, Part, cachedParts, memberOf } from './part.ts';
-import type { Shape } from './part.ts';
+/** Exposes the structure of a zod schema as `LibrarySubschema` objects, using the documented `_zod.def`. */
+import { REJECTED_BY_SUBSCHEMA, LibrarySubschema, memoizeSubschemas, memberOf } from './part.ts';
+import type { SubschemaShape } from './part.ts';
 
 /** The internals of a zod schema. Each type has only some of these fields. */
 export interface ZodNode {
@@ -26,10 +26,10 @@ export interface ZodNode {
   };
 }
 
-export const zodPart: (node: ZodNode) => Part = cachedParts((node) => {
+export const zodSubschema: (node: ZodNode) => LibrarySubschema = memoizeSubschemas((node) => {
   const run = (value: unknown): unknown => {
     const { success, data } = node.safeParse(value);
-    return success ? data : INVALID;
+    return success ? data : REJECTED_BY_SUBSCHEMA;
   };
   const options = {
     run,
@@ -40,11 +40,11 @@ export const zodPart: (node: ZodNode) => Part = cachedParts((node) => {
   // Treat `z.record` and `.overwrite()` as transforms: they can rename keys or reorder an array.
   const rewrites = type === 'record' || checks.some(({ _zod }) => _zod.def.check === 'overwrite');
   return rewrites && type !== 'string'
-    ? { ...options, shape: () => ({ kind: 'pipe', inner: new Part(options) }) }
+    ? { ...options, shape: () => ({ kind: 'pipe', inner: new LibrarySubschema(options) }) }
     : options;
 });
 
-function shapeOf(node: ZodNode): Shape {
+function shapeOf(node: ZodNode): SubschemaShape {
   const { def } = node._zod;
   switch (def.type) {
     case 'object':
@@ -61,7 +61,7 @@ function shapeOf(node: ZodNode): Shape {
         declared: [...members.keys(), ...keys],
         at(step) {
           const member = members.get(step) ?? rest;
-          return member ? zodPart(member) : undefined;
+          return member ? zodSubschema(member) : undefined;
         },
       };
     }
@@ -72,43 +72,43 @@ function shapeOf(node: ZodNode): Shape {
       return {
         kind: 'union',
         optionsFor: (value) =>
-          options.filter((option) => mayFit(option, tag && memberOf(value, tag))).map(zodPart),
+          options.filter((option) => mayFit(option, tag && memberOf(value, tag))).map(zodSubschema),
       };
     }
     case 'intersection':
-      return { kind: 'intersection', sides: [def.left, def.right].map(zodPart) };
+      return { kind: 'intersection', sides: [def.left, def.right].map(zodSubschema) };
     case 'pipe': {
       const isFunction = def.transform !== undefined || def.out._zod.def.type === 'transform';
       return {
         kind: 'pipe',
-        inner: zodPart(def.in),
-        next: isFunction ? undefined : zodPart(def.out),
+        inner: zodSubschema(def.in),
+        next: isFunction ? undefined : zodSubschema(def.out),
       };
     }
     case 'catch':
-      return { kind: 'pipe', inner: zodPart(def.innerType) };
+      return { kind: 'pipe', inner: zodSubschema(def.innerType) };
     case 'lazy':
-      return { kind: 'wrapper', inner: zodPart(node._zod.innerType) };
+      return { kind: 'wrapper', inner: zodSubschema(node._zod.innerType) };
     case 'readonly':
     case 'nonoptional':
-      return { kind: 'wrapper', inner: zodPart(def.innerType) };
+      return { kind: 'wrapper', inner: zodSubschema(def.innerType) };
     case 'nullable':
       return {
         kind: 'wrapper',
-        inner: zodPart(def.innerType),
+        inner: zodSubschema(def.innerType),
         intercepts: (value) => value === null,
       };
     case 'optional': {
       // Test whether a missing value stays missing. With `.default('x').optional()`, it does not.
-      const staysAbsent = zodPart(node).run(undefined) === undefined;
+      const staysAbsent = zodSubschema(node).run(undefined) === undefined;
       const intercepts = (value: unknown): boolean => staysAbsent && value === undefined;
-      return { kind: 'wrapper', inner: zodPart(def.innerType), intercepts };
+      return { kind: 'wrapper', inner: zodSubschema(def.innerType), intercepts };
     }
     case 'default':
     case 'prefault':
       return {
         kind: 'wrapper',
-        inner: zodPart(def.innerType),
+        inner: zodSubschema(def.innerType),
         intercepts: (value) => value === undefined,
         makeDefault: () => def.defaultValue,
         isOutput: def.type === 'default',

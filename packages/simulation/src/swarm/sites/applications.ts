@@ -2,62 +2,72 @@
 import { Buffer } from 'node:buffer';
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { assertInRun } from '../../cluster/run.ts';
-import { connectSdk, pause } from '../../workloads/workload-context.ts';
-import type { Actor, WorkloadContext } from '../../workloads/workload-context.ts';
-import type { Application } from '../swarm-plan.ts';
+import { assertInSimulation } from '../../cluster/run.ts';
+import { connectSdk, sleepAsActor } from '../../workloads/workload-context.ts';
+import type { SimulatedClientActor, WorkloadContext } from '../../workloads/workload-context.ts';
+import type { SiteApplicationName } from '../swarm-plan.ts';
 import { INVOICES_TOPIC, ORDERS_TOPIC, PAYMENTS_TOPIC, TABLE_TOPIC } from './site-model.ts';
-import type { Reader, SiteModel, Write } from './site-model.ts';
+import type { SiteConsumerKind, SiteModel, SiteApplicationWrite } from './site-model.ts';
 
 const RESTART_MS = 300;
 const TRANSACTION_TIMEOUT_MS = 3_000;
 
 export interface SiteContext extends WorkloadContext {
   readonly model: SiteModel;
-  readonly applications: readonly Application[];
+  readonly applications: readonly SiteApplicationName[];
   /** The number of producer loops that still run. They stop in the phase `ending`. */
   writers: number;
 }
 
-export interface App extends Actor<SiteContext> {
+export interface SiteApplication extends SimulatedClientActor<SiteContext> {
   readonly client: Relevo;
-  schema?: Write['schema'];
+  schema?: SiteApplicationWrite['schema'];
 }
 
 class DeliberateAbort extends Error {}
 
-export async function runApplications(actor: Actor<SiteContext>): Promise<void> {
+export async function runSiteApplications(actor: SimulatedClientActor<SiteContext>): Promise<void> {
   const { stage } = actor;
-  const has = (name: Application): boolean => stage.applications.includes(name);
+  const has = (name: SiteApplicationName): boolean => stage.applications.includes(name);
   const writers = [writePlainly, ...(has('transactions') || has('table') ? [transact] : [])];
   stage.writers = writers.length;
-  const app: App = { ...actor, client: await connectSdk(actor) };
+  const app: SiteApplication = { ...actor, client: await connectSdk(actor) };
   await Promise.all([
     ...writers.map((write) => restartOnError(app, write).then(() => stage.writers--)),
-    has('pipeline') && restartOnError(app, runPipeline),
+    has('pipeline') && restartOnError(app, runReadProcessWriteApp),
     has('group') && restartOnError(app, runGroup),
     has('queue') && restartOnError(app, runQueue),
   ]);
 }
 
-export async function restartOnError(app: App, main: (app: App) => Promise<void>): Promise<void> {
+export async function restartOnError(
+  app: SiteApplication,
+  main: (app: SiteApplication) => Promise<void>,
+): Promise<void> {
   for (;;) {
     try {
       return await main(app);
     } catch (error) {
       countRelevoError(app, error);
-      await pause(app, RESTART_MS);
+      await sleepAsActor(app, RESTART_MS);
     }
   }
 }
 
-export function countRelevoError({ stage: { world }, name }: App, error: unknown): void {
+export function countRelevoError(
+  { stage: { world }, name }: SiteApplication,
+  error: unknown,
+): void {
   if (!(error instanceof RelevoError)) throw error;
   world.count(`sites: an application gets ${error.code}`);
   world.note('refused', name, error.message);
 }
 
-function acknowledge({ stage, ports, name }: App, what: Reader | 'write', id: string): void {
+function acknowledge(
+  { stage, ports, name }: SiteApplication,
+  what: SiteConsumerKind | 'write',
+  id: string,
+): void {
   stage.model.acknowledged[what].recent.set(id, ports.clock.wallMs());
   stage.world.tally.acknowledged++;
   stage.world.note('ack', name, `${what} ${id}`);
@@ -65,9 +75,9 @@ function acknowledge({ stage, ports, name }: App, what: Reader | 'write', id: st
 
 /** Makes the next record to send, and tells the checker about it. Sometimes it first registers a new schema. */
 async function nextWrite(
-  app: App,
+  app: SiteApplication,
   topics: readonly string[],
-): Promise<Write & { key: string; value: Buffer }> {
+): Promise<SiteApplicationWrite & { key: string; value: Buffer }> {
   const { client, prng } = app;
   const { model, applications } = app.stage;
   if (
@@ -101,17 +111,17 @@ async function nextWrite(
   return { ...write, key, value };
 }
 
-async function writePlainly(app: App): Promise<void> {
+async function writePlainly(app: SiteApplication): Promise<void> {
   const producer = app.client.producer();
   while (app.stage.phase !== 'ending') {
     const { key, value } = await nextWrite(app, [ORDERS_TOPIC]);
     await producer.send({ topic: ORDERS_TOPIC, key, value });
     acknowledge(app, 'write', key);
-    await pause(app, app.prng.exponential(300));
+    await sleepAsActor(app, app.prng.exponential(300));
   }
 }
 
-async function transact(app: App): Promise<void> {
+async function transact(app: SiteApplication): Promise<void> {
   const { client, stage, prng } = app;
   const producer = client.producer({
     transactionalId: 'shop',
@@ -127,7 +137,7 @@ async function transact(app: App): Promise<void> {
       await producer.transaction(
         async (tx) => {
           await Promise.all(records.map((record) => tx.send(record)));
-          await pause(app, prng.between(0, 600));
+          await sleepAsActor(app, prng.between(0, 600));
           if (prng.chance(0.15)) throw new DeliberateAbort();
         },
         { attempts: 1 },
@@ -137,11 +147,11 @@ async function transact(app: App): Promise<void> {
       if (!(error instanceof RelevoError && error.outcomeUnknown)) stage.model.gone.add(key);
       if (!(error instanceof DeliberateAbort)) throw error;
     }
-    await pause(app, prng.exponential(20));
+    await sleepAsActor(app, prng.exponential(20));
   }
 }
 
-export async function runPipeline({ client, stage }: App): Promise<void> {
+export async function runReadProcessWriteApp({ client, stage }: SiteApplication): Promise<void> {
   const processor = client.processor({
     ...stage.world.drawRack(),
     group: 'pipeline',
@@ -158,19 +168,23 @@ export async function runPipeline({ client, stage }: App): Promise<void> {
   }
 }
 
-function received({ stage: { model } }: App, reader: Reader, id: string): void {
-  assertInRun(
+function received(
+  { stage: { model } }: SiteApplication,
+  reader: SiteConsumerKind,
+  id: string,
+): void {
+  assertInSimulation(
     !model.acknowledged[reader].kept.has(id),
     `repeated: the ${reader} gets ${id}, which it had finished before the handover's moment`,
   );
-  assertInRun(
+  assertInSimulation(
     !model.gone.has(id),
     `aborted-read: the ${reader} gets ${id}, which was aborted or left behind`,
   );
   model.seen[reader].add(id);
 }
 
-async function runGroup(app: App): Promise<void> {
+async function runGroup(app: SiteApplication): Promise<void> {
   const consumer = app.client.consumer({
     ...app.stage.world.drawRack(),
     group: 'group',
@@ -188,7 +202,7 @@ async function runGroup(app: App): Promise<void> {
 }
 
 /** Runs a queue worker. It delays or releases some jobs, so that jobs finish out of offset order. */
-async function runQueue(app: App): Promise<void> {
+async function runQueue(app: SiteApplication): Promise<void> {
   const { client, prng, stage } = app;
   for await (const job of client.queue({
     group: 'queue',
@@ -196,7 +210,7 @@ async function runQueue(app: App): Promise<void> {
     concurrency: 8,
   })) {
     const work = async (): Promise<void> => {
-      if (stage.phase !== 'ending') await pause(app, prng.pick([0, 0, 0, 600, 1_500]));
+      if (stage.phase !== 'ending') await sleepAsActor(app, prng.pick([0, 0, 0, 600, 1_500]));
       if (job.attempt === 1 && prng.chance(0.15)) return job.release({ delayMs: 500 });
       received(app, 'queue', String(job.key));
       await job.accept();

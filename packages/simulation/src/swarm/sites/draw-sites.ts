@@ -1,16 +1,16 @@
 /** Extends a random test plan to two mirrored clusters: adds switchovers and failovers, with faults during them. */
 import type { Prng } from '../../world/prng.ts';
-import { APPLICATIONS, categoryOf } from '../swarm-plan.ts';
+import { SITE_APPLICATION_NAMES, swarmStepCategory } from '../swarm-plan.ts';
 import type {
   FailoverRound,
-  RoundPhase,
+  FailoverRoundPhase,
   SiteLoss,
   SwarmStep,
-  StepKind,
+  SwarmStepKind,
   SwarmPlan,
 } from '../swarm-plan.ts';
 
-const ALWAYS: readonly RoundPhase[] = [
+const ALWAYS: readonly FailoverRoundPhase[] = [
   'load',
   'load',
   'handover',
@@ -25,7 +25,12 @@ const PHASES_OF = {
   failover: ['rewinding', 'sealing'],
   rejoin: ['rejoining', 'mirroring', 'mirroring'],
 } as const;
-const LINK_FAULTS: readonly StepKind[] = ['partition', 'oneWay', 'isolate', 'brokenConnections'];
+const LINK_FAULTS: readonly SwarmStepKind[] = [
+  'partition',
+  'oneWay',
+  'isolate',
+  'brokenConnections',
+];
 
 /** Fewer backups and uploads for runs with two clusters. Those runs are long, and checking each upload is slow. */
 const SLOWER_ARCHIVE = {
@@ -34,7 +39,7 @@ const SLOWER_ARCHIVE = {
   'archive.range.bytes': '16384',
 };
 
-export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
+export function withStandbySitePlan(prng: Prng, plan: SwarmPlan): SwarmPlan {
   const rounds = Array.from({ length: prng.pick([1, 1, 1, 2, 2, 3]) }, (): FailoverRound => {
     const kind = prng.pick([
       'switch',
@@ -51,11 +56,11 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
   const aimed = (step: SwarmStep, place: NonNullable<SwarmStep['during']>['place']): SwarmStep => {
     const [round, { kind, loadMs }] = prng.pick([...rounds.entries()]);
     const own = kind === 'switch' ? 'promoting' : 'rewinding';
-    const phase = prng.pick<RoundPhase>([...ALWAYS, own, own]);
+    const phase = prng.pick<FailoverRoundPhase>([...ALWAYS, own, own]);
     const atMs = prng.integer(0, phase === 'load' ? loadMs : prng.pick([5, 50, 300]));
     return { ...step, atMs, during: { round, phase, place } };
   };
-  const drawn = (kind: StepKind): SwarmStep => ({
+  const drawn = (kind: SwarmStepKind): SwarmStep => ({
     kind,
     atMs: 0,
     lastsMs: prng.pick([50, 400, 1_500]),
@@ -63,7 +68,7 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
     seed: prng.uint32(),
   });
   const faults = [...plan.steps, drawn('clientFault')].filter(
-    ({ kind }) => categoryOf(kind) === 'fault',
+    ({ kind }) => swarmStepCategory(kind) === 'fault',
   );
   return {
     ...plan,
@@ -81,7 +86,7 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
     ],
     sites: {
       distanceMs: prng.pick([0, 2, 20]),
-      applications: APPLICATIONS.filter(() => prng.chance(0.35)),
+      applications: SITE_APPLICATION_NAMES.filter(() => prng.chance(0.35)),
       rounds,
       losses: drawLosses(prng.split('losses'), rounds),
     },

@@ -6,19 +6,25 @@
 import { defined } from '@relevo/base/assert';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { FailoverMoment } from '@relevo/rpc/gen/client/mirrors';
-import { assertInRun, failOnAnomalies } from '../../cluster/run.ts';
+import { assertInSimulation, failOnAnomalies } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
-import { withRetries } from '../../workloads/archive/check-restored.ts';
+import { retryUntilClusterAnswers } from '../../workloads/archive/check-restored.ts';
 import { KAFKA_PORT } from '../../workloads/kafka/kafka-clients.ts';
 import { bootActor, createWorkloadContext } from '../../workloads/workload-context.ts';
 import type { World } from '../../world/world.ts';
-import type { FailoverRound, SiteLoss, SitesPlan } from '../swarm-plan.ts';
-import { runApplications } from './applications.ts';
+import type { FailoverRound, SiteLoss, TwoSiteFailoverPlan } from '../swarm-plan.ts';
+import { runSiteApplications } from './applications.ts';
 import type { SiteContext } from './applications.ts';
 import { runLocalClients } from './residents.ts';
-import { checkSchemas, readSiteContents, logsOf, rowsOf, savedRowsOf } from './site-checks.ts';
-import { RoundFaults } from './site-faults.ts';
-import type { Site } from './site-faults.ts';
+import {
+  checkSiteSchemas,
+  readSiteContents,
+  sitePartitionEndOffsets,
+  readSiteTopicRecords,
+  readStrandedRecords,
+} from './site-checks.ts';
+import { FailoverRoundFaults } from './site-faults.ts';
+import type { SimulatedSite } from './site-faults.ts';
 import { interruptWithPowerCut } from './site-losses.ts';
 import type { SiteOutage } from './site-losses.ts';
 import {
@@ -29,7 +35,7 @@ import {
   TABLE_TOPIC,
   TOMBSTONE_RETENTION_MS,
   compareSites,
-  keysOf,
+  siteTopicRecordKeys,
 } from './site-model.ts';
 import type { SiteContents } from './site-model.ts';
 
@@ -48,18 +54,18 @@ interface Handover {
   readonly stranded: readonly string[];
 }
 
-export class SiteOperator {
+export class SiteFailoverOperator {
   readonly #world: World;
-  readonly #plan: SitesPlan;
+  readonly #plan: TwoSiteFailoverPlan;
   readonly #model = new SiteModel();
-  readonly #residents = new Map<Site, SiteContext>();
+  readonly #residents = new Map<SimulatedSite, SiteContext>();
   #round = 0;
-  #active: Site;
-  #standby: Site;
+  #active: SimulatedSite;
+  #standby: SimulatedSite;
   /** The shared state of the running applications, or undefined while they are stopped. */
   #stage: SiteContext | undefined;
 
-  constructor(plan: SitesPlan, active: Site, standby: Site) {
+  constructor(plan: TwoSiteFailoverPlan, active: SimulatedSite, standby: SimulatedSite) {
     this.#world = active.world;
     this.#plan = plan;
     [this.#active, this.#standby] = [active, standby];
@@ -82,7 +88,7 @@ export class SiteOperator {
 
   async #runRound(round: FailoverRound): Promise<void> {
     const { kind, loadMs, disaster, isLate } = round;
-    const faults = new RoundFaults(this.#round, this.#active, this.#standby);
+    const faults = new FailoverRoundFaults(this.#round, this.#active, this.#standby);
     faults.begin('load');
     await this.#world.sleep(loadMs);
     faults.begin('handover');
@@ -97,7 +103,7 @@ export class SiteOperator {
     await faults.end();
     await this.#untilFailoverPoint();
     const copy = await readSiteContents(this.#standby);
-    await checkSchemas(this.#standby, this.#model, copy);
+    await checkSiteSchemas(this.#standby, this.#model, copy);
     failOnAnomalies(compareSites(copy, await readSiteContents(this.#active)));
     this.#world.count(`sites: ${kind}, disaster: ${disaster}`);
   }
@@ -115,7 +121,7 @@ export class SiteOperator {
       // The failover must roll back to one consistent point, unless a planned switch had copied
       // everything.
       if (kind !== 'switch' || this.#copyOfOrders()?.cut?.savedTopic) {
-        assertInRun(
+        assertInSimulation(
           moment?.isExact === true,
           'no-moment: the mirror had a moment, but the failover is not exact',
         );
@@ -140,8 +146,8 @@ export class SiteOperator {
     if (last.kind === 'switch')
       failOnAnomalies(
         this.#model.checkKeys([
-          ...(await rowsOf(site, TABLE_TOPIC)),
-          ...(await savedRowsOf(site, TABLE_TOPIC)),
+          ...(await readSiteTopicRecords(site, TABLE_TOPIC)),
+          ...(await readStrandedRecords(site, TABLE_TOPIC)),
         ]),
       );
     const phase = this.#copyOfOrders()?.phase;
@@ -227,10 +233,10 @@ export class SiteOperator {
     );
   }
 
-  async #check(site: Site, timeMs: number): Promise<SiteContents> {
+  async #check(site: SimulatedSite, timeMs: number): Promise<SiteContents> {
     const contents = await readSiteContents(site);
     failOnAnomalies(this.#model.check(contents, timeMs));
-    await checkSchemas(site, this.#model, contents);
+    await checkSiteSchemas(site, this.#model, contents);
     return contents;
   }
 
@@ -242,7 +248,7 @@ export class SiteOperator {
       (topic) => topics.find(({ name }) => name === topic)?.handover?.savedTopic ?? '',
     );
     failOnAnomalies(this.#model.checkSaved(stranded, saved));
-    await checkSchemas(this.#standby, this.#model, saved);
+    await checkSiteSchemas(this.#standby, this.#model, saved);
     this.#world.count('sites: stranded writes found among the saved', stranded.length);
   }
 
@@ -265,7 +271,7 @@ export class SiteOperator {
       ...standby.cluster.healthProblems(),
     ]);
     for (const { cluster } of [active, standby])
-      for (const { topic, partition, end } of logsOf(cluster))
+      for (const { topic, partition, end } of sitePartitionEndOffsets(cluster))
         if (topic !== TABLE_TOPIC)
           failOnAnomalies(cluster.replicaDifferences(topic, partition, end));
     const [source, copy] = await Promise.all([
@@ -274,26 +280,30 @@ export class SiteOperator {
     ]);
     failOnAnomalies([...compareSites(copy, source), ...compareSites(source, copy)]);
     const saved = await Promise.all(
-      [active, standby].map((site) => savedRowsOf(site, LEDGER_TOPIC)),
+      [active, standby].map((site) => readStrandedRecords(site, LEDGER_TOPIC)),
     );
     failOnAnomalies(this.#model.ledger.check(source.get(LEDGER_TOPIC) ?? [], saved.flat()));
   }
 
   #unsettled(): string[] {
-    const copies = logsOf(this.#standby.cluster);
-    return logsOf(this.#active.cluster).flatMap(({ topic, partition, stable, end }, at) =>
-      stable === end && copies[at]?.stable === end
-        ? []
-        : `${topic}-${partition} ends at ${end}, but is stable up to ${stable}, and its copy up to ${copies[at]?.stable}`,
+    const copies = sitePartitionEndOffsets(this.#standby.cluster);
+    return sitePartitionEndOffsets(this.#active.cluster).flatMap(
+      ({ topic, partition, stable, end }, at) =>
+        stable === end && copies[at]?.stable === end
+          ? []
+          : `${topic}-${partition} ends at ${end}, but is stable up to ${stable}, and its copy up to ${copies[at]?.stable}`,
     );
   }
 
   #unread(contents: SiteContents): string[] {
-    const seen = { ...this.#model.seen, pipeline: new Set(keysOf(contents, INVOICES_TOPIC)) };
+    const seen = {
+      ...this.#model.seen,
+      pipeline: new Set(siteTopicRecordKeys(contents, INVOICES_TOPIC)),
+    };
     return Object.entries(seen)
       .filter(([reader]) => this.#plan.applications.some((one) => one === reader))
       .flatMap(([reader, ids]) =>
-        keysOf(contents, ORDERS_TOPIC).flatMap((id) =>
+        siteTopicRecordKeys(contents, ORDERS_TOPIC).flatMap((id) =>
           ids.has(id) ? [] : `skipped: the ${reader} never gets ${id}`,
         ),
       )
@@ -333,7 +343,7 @@ export class SiteOperator {
   ): Promise<Result> {
     const { cluster, client } = this.#standby;
     this.#world.note('phase', 'scenario', `mirror ${name} at ${cluster.name}`);
-    return withRetries(this.#world, `mirror ${name} succeeds`, () => {
+    return retryUntilClusterAnswers(this.#world, `mirror ${name} succeeds`, () => {
       signal?.throwIfAborted();
       return call(client.admin.mirrors);
     });
@@ -359,7 +369,7 @@ export class SiteOperator {
 
   #bootApplications(): void {
     if (this.#stage === undefined || this.#world.process(APPS).alive) return;
-    bootActor({ stage: this.#stage, name: APPS, prng: this.#world.prng }, runApplications);
+    bootActor({ stage: this.#stage, name: APPS, prng: this.#world.prng }, runSiteApplications);
   }
 
   #killApplications(): Promise<void> {
@@ -367,6 +377,6 @@ export class SiteOperator {
   }
 }
 
-const residentsOf = ({ cluster }: Site): string => `residents-${cluster.name}`;
+const residentsOf = ({ cluster }: SimulatedSite): string => `residents-${cluster.name}`;
 
-type Mirrors = Site['client']['admin']['mirrors'];
+type Mirrors = SimulatedSite['client']['admin']['mirrors'];

@@ -3,10 +3,10 @@
  * standby and takes over again. They replace a producer or consumer only after a fatal error.
  */
 import { RelevoError } from '@relevo/client';
-import { connectSdk, pause } from '../../workloads/workload-context.ts';
-import type { Actor } from '../../workloads/workload-context.ts';
-import { countRelevoError, runPipeline, restartOnError } from './applications.ts';
-import type { App, SiteContext } from './applications.ts';
+import { connectSdk, sleepAsActor } from '../../workloads/workload-context.ts';
+import type { SimulatedClientActor } from '../../workloads/workload-context.ts';
+import { countRelevoError, runReadProcessWriteApp, restartOnError } from './applications.ts';
+import type { SiteApplication, SiteContext } from './applications.ts';
 import { LEDGER_TOPIC } from './site-model.ts';
 
 /** A transaction may stay open for a whole run. */
@@ -15,27 +15,27 @@ const LOOK_MS = 100;
 
 /** Runs the clients that never leave their cluster. `isActive` is false while that cluster is the standby. */
 export async function runLocalClients(
-  actor: Actor<SiteContext>,
+  actor: SimulatedClientActor<SiteContext>,
   isActive: () => boolean,
 ): Promise<void> {
   const { stage } = actor;
-  const app: App = { ...actor, client: await connectSdk(actor) };
+  const app: SiteApplication = { ...actor, client: await connectSdk(actor) };
   const writers = [deposit(app), restartOnError(app, () => transfer(app, isActive))];
   await Promise.all([
     Promise.all(writers).then(() => stage.writers--),
     restartOnError(app, audit),
     stage.applications.includes('pipeline') &&
-      restartOnError(app, () => until(app, isActive).then(() => runPipeline(app))),
+      restartOnError(app, () => until(app, isActive).then(() => runReadProcessWriteApp(app))),
   ]);
 }
 
-async function until(app: App, holds: () => boolean): Promise<void> {
-  while (!holds()) await pause(app, LOOK_MS);
+async function until(app: SiteApplication, holds: () => boolean): Promise<void> {
+  while (!holds()) await sleepAsActor(app, LOOK_MS);
 }
 
 /** Sends one record for each name in `parts`, and tells the checker the outcome. Rejects if the producer is fenced. */
 async function book(
-  app: App,
+  app: SiteApplication,
   parts: readonly string[],
   send: (records: { topic: string; key: string; value: string }[]) => Promise<unknown>,
 ): Promise<void> {
@@ -52,10 +52,10 @@ async function book(
     if (error.code === 'PRODUCER_FENCED') throw error;
     countRelevoError(app, error);
   }
-  await pause(app, app.prng.between(0, 1_000));
+  await sleepAsActor(app, app.prng.between(0, 1_000));
 }
 
-async function deposit(app: App): Promise<void> {
+async function deposit(app: SiteApplication): Promise<void> {
   const producer = app.client.producer();
   while (app.stage.phase !== 'ending')
     await book(app, ['deposit'], (records) =>
@@ -64,7 +64,7 @@ async function deposit(app: App): Promise<void> {
 }
 
 /** Runs slow transactions. Most stay open while their cluster is the standby, and continue once it is active. */
-async function transfer(app: App, isActive: () => boolean): Promise<void> {
+async function transfer(app: SiteApplication, isActive: () => boolean): Promise<void> {
   const { client, stage, prng } = app;
   const producer = client.producer({
     transactionalId: 'bank',
@@ -87,7 +87,7 @@ async function transfer(app: App, isActive: () => boolean): Promise<void> {
 }
 
 /** Reads LEDGER from the start and notes the keys, to detect records that a consumer skips without an error. */
-async function audit({ client, stage, name }: App): Promise<void> {
+async function audit({ client, stage, name }: SiteApplication): Promise<void> {
   const seen = new Set<string>();
   stage.model.ledger.seen.set(name, seen);
   const consumer = client.consumer({

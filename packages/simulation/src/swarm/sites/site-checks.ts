@@ -3,9 +3,9 @@ import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import { nextOffsetAt } from '@relevo/record/batch-header';
 import { decodeLatin1 } from '../../checkers/commits.ts';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
-import { assertInRun } from '../../cluster/run.ts';
-import { withRetries } from '../../workloads/archive/check-restored.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
+import { assertInSimulation } from '../../cluster/run.ts';
+import { retryUntilClusterAnswers } from '../../workloads/archive/check-restored.ts';
 import type { ClusterFixture } from '../../workloads/rig.ts';
 import {
   INVOICES_TOPIC,
@@ -13,9 +13,9 @@ import {
   ORDERS_TOPIC,
   PAYMENTS_TOPIC,
   TABLE_TOPIC,
-  keysOf,
+  siteTopicRecordKeys,
 } from './site-model.ts';
-import type { SiteContents, Row, SiteModel } from './site-model.ts';
+import type { SiteContents, SiteTopicRecord, SiteModel } from './site-model.ts';
 
 const TOPICS = [ORDERS_TOPIC, PAYMENTS_TOPIC, TABLE_TOPIC, INVOICES_TOPIC, LEDGER_TOPIC];
 const isolation = 'read_committed';
@@ -25,25 +25,34 @@ export async function readSiteContents(
   site: ClusterFixture,
   nameOf: (topic: string) => string = (topic) => topic,
 ): Promise<SiteContents> {
-  const read = async (topic: string): Promise<[string, Row[]]> => [
+  const read = async (topic: string): Promise<[string, SiteTopicRecord[]]> => [
     topic,
-    await rowsOf(site, nameOf(topic)),
+    await readSiteTopicRecords(site, nameOf(topic)),
   ];
   return new Map(await Promise.all(TOPICS.map(read)));
 }
 
 /** Reads the records that failovers and rejoins have truncated from a topic and saved in `stranded.*` topics. */
-export async function savedRowsOf(site: ClusterFixture, topic: string): Promise<Row[]> {
+export async function readStrandedRecords(
+  site: ClusterFixture,
+  topic: string,
+): Promise<SiteTopicRecord[]> {
   const names = [...site.cluster.image.topicsByName.keys()].filter(
     (name) => name.startsWith('stranded.') && name.endsWith(`.${topic}`),
   );
-  return (await Promise.all(names.map((name) => rowsOf(site, name)))).flat();
+  return (await Promise.all(names.map((name) => readSiteTopicRecords(site, name)))).flat();
 }
 
-export const rowsOf = (site: ClusterFixture, topic: string): Promise<Row[]> =>
-  withRetries(site.world, `${topic} is read`, () => readOnce(site, topic));
+export const readSiteTopicRecords = (
+  site: ClusterFixture,
+  topic: string,
+): Promise<SiteTopicRecord[]> =>
+  retryUntilClusterAnswers(site.world, `${topic} is read`, () => readOnce(site, topic));
 
-async function readOnce({ world, cluster, client }: ClusterFixture, topic: string): Promise<Row[]> {
+async function readOnce(
+  { world, cluster, client }: ClusterFixture,
+  topic: string,
+): Promise<SiteTopicRecord[]> {
   if (!cluster.image.topicsByName.has(topic)) return [];
   const ends = await client.admin.listOffsets({ topic, isolation, at: 'latest' });
   const partitions = ends.map(({ partition, offset }) => ({ topic, partition, until: offset }));
@@ -53,22 +62,22 @@ async function readOnce({ world, cluster, client }: ClusterFixture, topic: strin
     isolation,
     from: 'earliest',
   });
-  const rows: Row[] = [];
+  const rows: SiteTopicRecord[] = [];
   for await (const { partition, offset, key, value } of consumer)
     rows.push({ partition, offset, key: String(key), value: decodeLatin1(value) });
   return rows.sort((one, other) => one.partition - other.partition || one.offset - other.offset);
 }
 
-export async function checkSchemas(
+export async function checkSiteSchemas(
   { world, client }: ClusterFixture,
   model: SiteModel,
   contents: SiteContents,
 ): Promise<void> {
   const used = new Set(
-    keysOf(contents, ORDERS_TOPIC).flatMap((id) => model.writes.get(id)?.schema ?? []),
+    siteTopicRecordKeys(contents, ORDERS_TOPIC).flatMap((id) => model.writes.get(id)?.schema ?? []),
   );
   const checks = [...used].map(async ({ id, field }) => {
-    const text = await withRetries(world, `schema ${id} is read`, () =>
+    const text = await retryUntilClusterAnswers(world, `schema ${id} is read`, () =>
       client.admin.schemas.get({ id }).then(
         (schema) => schema.text,
         (error: unknown) => {
@@ -77,7 +86,7 @@ export async function checkSchemas(
         },
       ),
     );
-    assertInRun(
+    assertInSimulation(
       text.includes(field),
       `wrong-schema: a record was written with ${field}, but its schema ${id} is ${text}`,
     );
@@ -87,8 +96,8 @@ export async function checkSchemas(
 }
 
 /** Lists the test applications' partitions, each with its last stable offset and log end offset. */
-export const logsOf = (
-  cluster: CheckedCluster,
+export const sitePartitionEndOffsets = (
+  cluster: InvariantCheckedCluster,
 ): { topic: string; partition: number; stable: number; end: number }[] =>
   TOPICS.flatMap((topic) =>
     cluster.partitions(topic).map((_, partition) => {
@@ -99,7 +108,10 @@ export const logsOf = (
   );
 
 /** Checks that the offsets of each failover point of a mirror were the source's high watermarks at one instant. */
-export function watchFailoverPoints(copy: CheckedCluster, source: CheckedCluster): void {
+export function watchFailoverPoints(
+  copy: InvariantCheckedCluster,
+  source: InvariantCheckedCluster,
+): void {
   let checkedMs = -1;
   copy.monitor.imageListeners.add(() => {
     const [{ timeMs } = { timeMs: -1 }] = copy.image.mirrorMoments.values();

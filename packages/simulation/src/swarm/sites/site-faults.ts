@@ -1,29 +1,29 @@
 /** Injects the faults that are planned for each phase of a switchover or failover between two clusters. */
-import type { TriggerEvents } from '../steps/trigger-events.ts';
-import { runStep } from '../steps/run-steps.ts';
+import type { FaultTriggerEvents } from '../steps/trigger-events.ts';
+import { runSwarmStep } from '../steps/run-steps.ts';
 import type { SwarmContext } from '../steps/step-context.ts';
-import type { FailoverRound, RoundPhase, SwarmStep } from '../swarm-plan.ts';
-import { cutPower, onMirrorPhase } from './site-losses.ts';
+import type { FailoverRound, FailoverRoundPhase, SwarmStep } from '../swarm-plan.ts';
+import { cutSitePower, onMirrorPhase } from './site-losses.ts';
 
-export interface Site extends SwarmContext {
-  readonly moments: TriggerEvents;
+export interface SimulatedSite extends SwarmContext {
+  readonly moments: FaultTriggerEvents;
 }
 
-export class RoundFaults {
-  readonly #old: Site;
-  readonly #next: Site;
+export class FailoverRoundFaults {
+  readonly #old: SimulatedSite;
+  readonly #next: SimulatedSite;
   readonly #waiting: Set<SwarmStep>;
   readonly #started: Promise<void>[] = [];
   readonly #running: Promise<void>[] = [];
 
-  constructor(round: number, old: Site, next: Site) {
+  constructor(round: number, old: SimulatedSite, next: SimulatedSite) {
     this.#old = old;
     this.#next = next;
     this.#waiting = new Set(old.plan.steps.filter(({ during }) => during?.round === round));
     for (const { cluster } of [old, next]) onMirrorPhase(cluster, (phase) => this.begin(phase));
   }
 
-  begin(phase: RoundPhase): void {
+  begin(phase: FailoverRoundPhase): void {
     const { world } = this.#old;
     for (const step of this.#waiting) {
       if (step.during?.phase !== phase) continue;
@@ -32,7 +32,7 @@ export class RoundFaults {
       const start = (): void => {
         world.count(`sites: fault at the ${place} during ${phase}`);
         this.#running.push(
-          place === 'link' ? this.#injectLinkFault(step) : runStep(site, step, site.moments),
+          place === 'link' ? this.#injectLinkFault(step) : runSwarmStep(site, step, site.moments),
         );
       };
       this.#waiting.delete(step);
@@ -48,7 +48,7 @@ export class RoundFaults {
     const { cluster } = this.#old;
     const join =
       disaster === 'cut off' ? this.#part(cluster.hosts, this.#next.cluster.hosts) : undefined;
-    const outage = disaster === 'power cut' ? cutPower(this.#old) : undefined;
+    const outage = disaster === 'power cut' ? cutSitePower(this.#old) : undefined;
     const result = await work();
     await outage?.end();
     join?.();

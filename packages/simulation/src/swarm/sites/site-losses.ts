@@ -13,7 +13,7 @@ export interface SiteOutage {
   readonly end: () => Promise<unknown>;
 }
 
-export function cutPower(site: SwarmContext): SiteOutage {
+export function cutSitePower(site: SwarmContext): SiteOutage {
   const { world, cluster } = site;
   world.note('fault', 'scenario', `${cluster.name} is lost`);
   let release: () => void;
@@ -48,7 +48,7 @@ export async function interruptWithPowerCut(
   await Promise.race([reached, done]);
   await world.sleep(loss.atMs);
   world.count(`sites: the ${loss.site} is lost ${when} ${loss.command}`);
-  const outage = cutPower(sites[loss.site]);
+  const outage = cutSitePower(sites[loss.site]);
   await world.sleep(NOTICE_MS);
   giveUp.abort(new Error('the operator gives up'));
   await done;

@@ -16,7 +16,7 @@ export const LEDGER_TOPIC = 'ledger';
 /** The `delete.retention.ms` of the test applications' compacted topic. */
 export const TOMBSTONE_RETENTION_MS = 600_000;
 
-export interface Row {
+export interface SiteTopicRecord {
   readonly partition: number;
   readonly offset: number;
   readonly key: string;
@@ -24,15 +24,15 @@ export interface Row {
 }
 
 /** The committed records of each topic, by partition and offset. */
-export type SiteContents = ReadonlyMap<string, readonly Row[]>;
+export type SiteContents = ReadonlyMap<string, readonly SiteTopicRecord[]>;
 
-export interface Write {
+export interface SiteApplicationWrite {
   readonly topics: readonly string[];
-  readonly entry?: Pick<Row, 'key' | 'value'> | undefined;
+  readonly entry?: Pick<SiteTopicRecord, 'key' | 'value'> | undefined;
   readonly schema: { readonly id: number; readonly field: string } | undefined;
 }
 
-export type Reader = 'group' | 'queue';
+export type SiteConsumerKind = 'group' | 'queue';
 
 /** The ids of the records with one kind of acknowledgement: of their write, offset commit, or job completion. */
 class Acknowledgements {
@@ -53,11 +53,14 @@ class Acknowledgements {
 
 export class SiteModel {
   readonly ledger: LedgerModel = new LedgerModel();
-  readonly writes: Map<string, Write> = new Map();
+  readonly writes: Map<string, SiteApplicationWrite> = new Map();
   /** The ids of writes that must not be visible: they were aborted, or not yet mirrored at a failover. */
   readonly gone: Set<string> = new Set();
-  readonly seen: Readonly<Record<Reader, Set<string>>> = { group: new Set(), queue: new Set() };
-  readonly acknowledged: Readonly<Record<Reader | 'write', Acknowledgements>> = {
+  readonly seen: Readonly<Record<SiteConsumerKind, Set<string>>> = {
+    group: new Set(),
+    queue: new Set(),
+  };
+  readonly acknowledged: Readonly<Record<SiteConsumerKind | 'write', Acknowledgements>> = {
     write: new Acknowledgements(),
     group: new Acknowledgements(),
     queue: new Acknowledgements(),
@@ -65,9 +68,12 @@ export class SiteModel {
 
   /** Checks an idle site's records, which must include all writes that were acknowledged before `timeMs`. */
   *check(contents: SiteContents, timeMs: number): Generator<string> {
-    const [orders, payments] = [keysOf(contents, ORDERS_TOPIC), keysOf(contents, PAYMENTS_TOPIC)];
+    const [orders, payments] = [
+      siteTopicRecordKeys(contents, ORDERS_TOPIC),
+      siteTopicRecordKeys(contents, PAYMENTS_TOPIC),
+    ];
     for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC, INVOICES_TOPIC]) {
-      for (const [at, id] of keysOf(contents, topic).entries()) {
+      for (const [at, id] of siteTopicRecordKeys(contents, topic).entries()) {
         if (contents.get(topic)?.findIndex(({ key }) => key === id) !== at)
           yield `duplicate: ${topic} has ${id} twice`;
         if (!this.writes.has(id) || this.gone.has(id))
@@ -79,7 +85,7 @@ export class SiteModel {
     for (const [id, { topics }] of this.writes)
       if (topics.includes(PAYMENTS_TOPIC) && orders.includes(id) !== payments.includes(id))
         yield `torn-transaction: ${id} is only in ${orders.includes(id) ? ORDERS_TOPIC : PAYMENTS_TOPIC}`;
-    for (const id of keysOf(contents, INVOICES_TOPIC))
+    for (const id of siteTopicRecordKeys(contents, INVOICES_TOPIC))
       if (!orders.includes(id)) yield `pipeline: ${id} has an invoice, but no order`;
     const found = tableOf(contents.get(TABLE_TOPIC) ?? []);
     const expected = tableOf(payments.flatMap((id) => this.writes.get(id)?.entry ?? []));
@@ -89,7 +95,7 @@ export class SiteModel {
   /** Notes that a cluster with these records has taken over. Returns the acknowledged writes that it lacks. */
   handOver(contents: SiteContents, timeMs: number): string[] {
     const { kept, recent } = this.acknowledged.write;
-    const orders = new Set(keysOf(contents, ORDERS_TOPIC));
+    const orders = new Set(siteTopicRecordKeys(contents, ORDERS_TOPIC));
     for (const id of this.writes.keys()) (orders.has(id) ? kept : this.gone).add(id);
     const stranded = [...recent.keys()].filter((id) => !orders.has(id));
     for (const one of Object.values(this.acknowledged)) one.handOver(timeMs);
@@ -97,7 +103,7 @@ export class SiteModel {
   }
 
   /** Checks that `rows` has each key of the compacted topic that survived the last handover and was never deleted. */
-  *checkKeys(rows: readonly Row[]): Generator<string> {
+  *checkKeys(rows: readonly SiteTopicRecord[]): Generator<string> {
     const keys = new Set(
       [...this.acknowledged.write.kept].flatMap((id) => this.writes.get(id)?.entry?.key ?? []),
     );
@@ -110,7 +116,7 @@ export class SiteModel {
   /** Checks that each acknowledged write that a failover lost (`stranded`) is in the backup topics (`saved`). */
   *checkSaved(stranded: readonly string[], saved: SiteContents): Generator<string> {
     for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC]) {
-      const ids = keysOf(saved, topic);
+      const ids = siteTopicRecordKeys(saved, topic);
       for (const id of stranded)
         if (this.writes.get(id)?.topics.includes(topic) === true && !ids.includes(id))
           yield `unsaved: ${id} was acknowledged, but is neither in ${topic} nor among its saved records`;
@@ -121,7 +127,7 @@ export class SiteModel {
   }
 }
 
-export const keysOf = (contents: SiteContents, topic: string): string[] =>
+export const siteTopicRecordKeys = (contents: SiteContents, topic: string): string[] =>
   contents.get(topic)?.map(({ key }) => key) ?? [];
 
 /** Checks that each mirrored partition is a prefix of its source. The compacted topic is not compared. */
@@ -139,7 +145,7 @@ export function* compareSites(copy: SiteContents, source: SiteContents): Generat
   }
 }
 
-const tableOf = (rows: readonly Pick<Row, 'key' | 'value'>[]): string =>
+const tableOf = (rows: readonly Pick<SiteTopicRecord, 'key' | 'value'>[]): string =>
   [...new Map(rows.map(({ key, value }) => [key, value]))]
     .flatMap(([key, value]) => (value === null ? [] : `${key}=${value}`))
     .sort()

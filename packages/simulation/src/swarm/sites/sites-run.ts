@@ -1,19 +1,19 @@
 /** A randomized run with two mirrored clusters: starts them, and lets the simulated operator switch between them. */
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { simulate } from '../../cluster/run.ts';
-import type { RunStats } from '../../cluster/run.ts';
+import type { SimulationRunStats } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { connectClient } from '../../workloads/workload.ts';
 import type { World, WorldOptions } from '../../world/world.ts';
-import { topicsOf } from '../records.ts';
+import { createTopicsWorkload } from '../records.ts';
 import { NetworkCuts } from '../steps/cuts.ts';
-import { TriggerEvents } from '../steps/trigger-events.ts';
+import { FaultTriggerEvents } from '../steps/trigger-events.ts';
 import { SwarmCluster } from '../swarm-cluster.ts';
-import type { SitesPlan, SwarmPlan } from '../swarm-plan.ts';
+import type { TwoSiteFailoverPlan, SwarmPlan } from '../swarm-plan.ts';
 import { WORKLOAD_STARTERS } from '../workloads.ts';
-import { SiteOperator } from './operator.ts';
+import { SiteFailoverOperator } from './operator.ts';
 import { watchFailoverPoints } from './site-checks.ts';
-import type { Site } from './site-faults.ts';
+import type { SimulatedSite } from './site-faults.ts';
 import {
   INVOICES_TOPIC,
   LEDGER_TOPIC,
@@ -30,11 +30,11 @@ const QUEUE_SETTINGS = {
   'share.record.lock.duration.ms': 2_000,
 };
 
-export async function sitesRun(
+export async function runTwoSiteSimulation(
   options: WorldOptions,
   plan: SwarmPlan,
-  sites: SitesPlan,
-): Promise<RunStats> {
+  sites: TwoSiteFailoverPlan,
+): Promise<SimulationRunStats> {
   await loadSchemaParsers();
   return simulate({ ...options, wallOffsetMaxMs: 0 }, async (world) => {
     const cuts = new NetworkCuts(world);
@@ -57,7 +57,7 @@ export async function sitesRun(
     ])
       world.count(`workload: ${name}`);
     await createTopics(east, sites);
-    await new SiteOperator(sites, east, west).run();
+    await new SiteFailoverOperator(sites, east, west).run();
   });
 }
 
@@ -66,18 +66,18 @@ async function startSite(
   plan: SwarmPlan,
   cuts: NetworkCuts,
   name: string,
-): Promise<Site> {
+): Promise<SimulatedSite> {
   const cluster = new SwarmCluster(world, plan, name);
-  const moments = new TriggerEvents(world, cluster);
+  const moments = new FaultTriggerEvents(world, cluster);
   cluster.bootAll();
   await cluster.untilFeatures();
   const client = await connectClient(world, `operator-${name}`, cluster.bootstrap);
   const parts = { world, plan, cluster, client };
-  const site: Site = {
+  const site: SimulatedSite = {
     ...parts,
     moments,
     cuts,
-    topics: topicsOf(parts),
+    topics: createTopicsWorkload(parts),
     clientFaults: [],
     claimed: new Set(),
   };
@@ -86,8 +86,8 @@ async function startSite(
 }
 
 async function createTopics(
-  { world, cluster, client: { admin } }: Site,
-  { applications }: SitesPlan,
+  { world, cluster, client: { admin } }: SimulatedSite,
+  { applications }: TwoSiteFailoverPlan,
 ): Promise<void> {
   const has = (name: string): boolean => applications.some((one) => one === name);
   const tiered = cluster.store && {

@@ -2,8 +2,8 @@
 import { brokerId } from '@relevo/base/ids';
 import type { BalancerStep } from '../swarm-plan.ts';
 import { ADMIN_CALL_OPTIONS, addBroker, toleratingFailure } from './operations.ts';
-import { PROCESS_ACTIONS } from './process-faults.ts';
-import type { StepAction, StepContext, SwarmContext } from './step-context.ts';
+import { PROCESS_FAULT_ACTIONS } from './process-faults.ts';
+import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
 const ATTEMPTS = 3;
 const LOOK_MS = 250;
@@ -11,7 +11,7 @@ const SPARE_LATE_MS = 2_000;
 /** Long enough for the automatic balancer to start, which it does 5 s after a broker last joined or left. */
 const CALM_MS = 6_000;
 
-export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, StepAction>> = {
+export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, SwarmStepAction>> = {
   rebalance: toleratingFailure(async ({ client }) => {
     await client.admin.moves.rebalance({ execute: true, ...ADMIN_CALL_OPTIONS });
   }),
@@ -25,7 +25,7 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, StepAction>> = {
       cluster.dead.add(id);
       // Sometimes cut the power of all nodes too. A partition may then wait for the dead broker,
       // because its other replicas might have lost records.
-      const others = prng.chance(0.5) ? PROCESS_ACTIONS.powerCutAll(context) : undefined;
+      const others = prng.chance(0.5) ? PROCESS_FAULT_ACTIONS.powerCutAll(context) : undefined;
       await Promise.all([cluster.process(id).kill({ unsynced: 'lose', silent }), others]);
       noteRequests(context, id);
     }),
@@ -33,7 +33,7 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, StepAction>> = {
 
 /** Replaces a broker with the spare node. That can take the whole run, so it blocks later membership changes. */
 async function decommission(
-  context: StepContext,
+  context: SwarmStepContext,
   destroy?: (id: number) => Promise<void>,
 ): Promise<'skipped' | void> {
   const { world, cluster, client, plan, claimed, id } = context;
@@ -63,7 +63,7 @@ async function decommission(
 }
 
 /** Starts the extra node as a broker. Upgrade runs first reload its settings, which may now make it a controller. */
-async function addSpare(context: StepContext): Promise<void> {
+async function addSpare(context: SwarmStepContext): Promise<void> {
   const { cluster, plan } = context;
   if (plan.steps.some(({ kind }) => kind === 'rollingUpgrade')) {
     cluster.reconfigure(cluster.spareBroker);

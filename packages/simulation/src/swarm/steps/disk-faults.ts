@@ -2,20 +2,24 @@
 import { partitionName } from '@relevo/base/ids';
 import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import { beginDescriptorShortage } from '../../faults/descriptors.ts';
-import { drawFsyncFault, damageFile, loseDirectory } from '../../faults/file-damage.ts';
+import {
+  drawFsyncFault,
+  damageFile,
+  deleteRandomDataSubdirectory,
+} from '../../faults/file-damage.ts';
 import type { FileDamage } from '../../faults/file-damage.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
-import { damageQuietReplica } from '../quiet.ts';
+import { damageIdleReplicaStep } from '../quiet.ts';
 import type { DiskFault } from '../swarm-plan.ts';
 import { crashAndRestart } from './process-faults.ts';
 import { withExclusiveResource } from './step-context.ts';
-import type { StepAction, StepContext } from './step-context.ts';
+import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 const REGISTRATION_MS = 1_500;
 /** The time that a node gets to close its files and exit after a disk error. */
 const EXIT_MS = 500;
 
-export const DISK_ACTIONS: Readonly<Record<DiskFault, StepAction>> = {
+export const DISK_FAULT_ACTIONS: Readonly<Record<DiskFault, SwarmStepAction>> = {
   slowDisk: withExclusiveResource('latency', 'node', async ({ cluster, plan, id, prng, wait }) => {
     const { disk } = cluster.replica(id);
     const slow = { meanMs: prng.pick([20, 100]), tailChance: 0.05, tailMs: 500 };
@@ -55,14 +59,17 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, StepAction>> = {
   vanishedDirectory: damage((context) =>
     atRest(context, () => {
       const { disk, dataDir } = context.cluster.replica(context.id);
-      injured(context, `lost the directory ${loseDirectory(disk, dataDir, context.prng)}`);
+      injured(
+        context,
+        `lost the directory ${deleteRandomDataSubdirectory(disk, dataDir, context.prng)}`,
+      );
     }),
   ),
   // The quorum removes a wiped voter, and adds it again with its new identity.
   wipedDisk: damage((context) => atRest(context, () => context.cluster.wipe(context.id))),
   olderDisk: damage(restoreOlderDisk),
   damagedRestart: withExclusiveResource('restart', 'cluster', damagedRestart),
-  quietDamage: damage(damageQuietReplica),
+  quietDamage: damage(damageIdleReplicaStep),
   failingSync: errors((disk, { prng }) =>
     disk.fail({ operation: 'datasync', ...drawFsyncFault(prng) }),
   ),
@@ -70,7 +77,7 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, StepAction>> = {
   failingWrites: errors((disk, { prng }) => (disk.errorRates.write = prng.pick([0.02, 0.5]))),
 };
 
-function damage(action: StepAction): StepAction {
+function damage(action: SwarmStepAction): SwarmStepAction {
   return withExclusiveResource('disk', 'node', async (context) => {
     if (context.cluster.damage.olderCopies.has(context.id)) return 'skipped';
     context.cluster.damage.add(context.id);
@@ -78,19 +85,19 @@ function damage(action: StepAction): StepAction {
   });
 }
 
-function injured({ world, cluster, id }: StepContext, what: string): void {
+function injured({ world, cluster, id }: SwarmStepContext, what: string): void {
   cluster.damage.markCorrupted(id);
   world.note('injury', cluster.hostOf(id), what);
 }
 
 /** Changes the disk while the node is down. */
-function atRest(context: StepContext, change: () => void): Promise<void> {
+function atRest(context: SwarmStepContext, change: () => void): Promise<void> {
   const wait = (): Promise<void> => context.wait().then(change);
   return crashAndRestart({ ...context, wait }, { unsynced: context.prng.pick(['keep', 'lose']) });
 }
 
 /** Damages one file of a node, which may be running. */
-function injury(kind: FileDamage): StepAction {
+function injury(kind: FileDamage): SwarmStepAction {
   return damage(async (context) => {
     const { cluster, id, prng } = context;
     const { disk, dataDir } = cluster.replica(id);
@@ -104,7 +111,9 @@ function injury(kind: FileDamage): StepAction {
 }
 
 /** Makes a fault in which a disk returns errors for a while. Afterwards, the node is killed and restarted. */
-function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): StepAction {
+function errors(
+  begin: (disk: SimulatedDisk, context: SwarmStepContext) => unknown,
+): SwarmStepAction {
   return damage(async (context) => {
     const { disk } = context.cluster.replica(context.id);
     injured(context, 'the disk returns errors');
@@ -118,14 +127,14 @@ function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): 
   });
 }
 
-async function whileFailing({ world, cluster, id, wait }: StepContext): Promise<void> {
+async function whileFailing({ world, cluster, id, wait }: SwarmStepContext): Promise<void> {
   cluster.failingUntilMs.set(id, Infinity);
   await wait();
   cluster.failingUntilMs.set(id, world.nowMs + EXIT_MS);
 }
 
 /** Cuts the power of all nodes, and removes the tail of one partition's log on its preferred replicas. */
-async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
+async function damagedRestart(context: SwarmStepContext): Promise<'skipped' | void> {
   const { world, cluster, plan, topics, prng } = context;
   if (topics.live.length === 0) return 'skipped';
   const { name: topic } = prng.pick(topics.live);
@@ -163,7 +172,7 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
  * Copies a broker's disk, restarts the broker, and then puts the copy back. The restart is needed
  * because the cluster recognises an outdated disk only by its lower count of starts.
  */
-async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void> {
+async function restoreOlderDisk(context: SwarmStepContext): Promise<'skipped' | void> {
   const { world, cluster, plan, id } = context;
   const { disk } = cluster.replica(id);
   if (id >= plan.brokers || !cluster.serves(id) || cluster.damage.corruptedNodes.has(id))

@@ -5,11 +5,11 @@ import type { MoveTarget } from '@relevo/client';
 import type { PartitionImage } from '@relevo/controller/image';
 import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { repeatUntilStopped } from '../../workloads/rig.ts';
-import { isDamage, isDecommission } from '../swarm-plan.ts';
+import { isDataDamageStep, isDecommission } from '../swarm-plan.ts';
 import type { MoveStep, SwarmPlan } from '../swarm-plan.ts';
 import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
 import { crashAndRestart } from './process-faults.ts';
-import type { StepAction, StepContext, SwarmContext } from './step-context.ts';
+import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
 /** The throttles for reassignments in bytes per second; 0 is none. The low ones keep a reassignment from finishing. */
 const LIMITS = [0, 200, 200, 20_000];
@@ -20,7 +20,7 @@ interface Placed extends MoveTarget {
   readonly state: PartitionImage;
 }
 
-export const MOVE_ACTIONS: Readonly<Record<MoveStep, StepAction>> = {
+export const PARTITION_MOVE_ACTIONS: Readonly<Record<MoveStep, SwarmStepAction>> = {
   move: toleratingFailure((context) =>
     start(context, drawTargets(context, drawPartitions(context))),
   ),
@@ -138,12 +138,12 @@ const placed = ({ cluster }: SwarmContext): Placed[] =>
 const brokersOf = ({ cluster }: SwarmContext): number[] =>
   [...cluster.image.brokers.keys()].filter((id) => !cluster.absent.has(id));
 
-function drawPartitions(context: StepContext): Placed[] {
+function drawPartitions(context: SwarmStepContext): Placed[] {
   const { prng } = context;
   return prng.shuffled(placed(context)).slice(0, prng.pick([1, 3, 12]));
 }
 
-function drawTargets(context: StepContext, partitions: readonly Placed[]): MoveTarget[] {
+function drawTargets(context: SwarmStepContext, partitions: readonly Placed[]): MoveTarget[] {
   const { prng } = context;
   return partitions.map(({ topic, partition, replicas }) => {
     const factor = prng.chance(0.7) ? replicas.length : drawFactor(context);
@@ -151,7 +151,7 @@ function drawTargets(context: StepContext, partitions: readonly Placed[]): MoveT
   });
 }
 
-function drawFactor(context: StepContext): number {
+function drawFactor(context: SwarmStepContext): number {
   const leaving = context.plan.steps.some(({ kind }) => isDecommission(kind)) ? 1 : 0;
   const most = Math.min(
     FACTOR_MAX,
@@ -162,7 +162,7 @@ function drawFactor(context: StepContext): number {
 
 /** The lowest replication factor that a reassignment may set: 2 in runs with disk damage, transactions or queues. */
 const copiesMinOf = ({ steps, workloads }: SwarmPlan): number =>
-  steps.some(({ kind }) => isDamage(kind)) ||
+  steps.some(({ kind }) => isDataDamageStep(kind)) ||
   workloads.some((name) => name === 'transactions' || name === 'queues')
     ? 2
     : 1;

@@ -1,17 +1,17 @@
 /** The network faults of randomized runs: blocked links, delays and broken connections. */
 import { authenticatedPath } from '@relevo/node/security/peer-auth-routes';
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
-import type { LinkProfile } from '../../world/simulated-connection.ts';
+import type { NetworkLinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
 import { withExclusiveResource } from './step-context.ts';
-import type { StepAction, StepContext } from './step-context.ts';
+import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 /** TCP sends a lost packet again within this time. */
 const RETRANSMISSION_MS = 200;
 /** The fault `stalledMetadata` lasts for its planned duration plus this time. */
 const STALL_MS = 1_500;
 
-export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, StepAction>> = {
+export const NETWORK_FAULT_ACTIONS: Readonly<Record<NetworkFault, SwarmStepAction>> = {
   isolate: (context) =>
     partitionNetwork(context, [context.cluster.hostOf(context.id)], hostsToCutOff(context)),
   partition: (context) => {
@@ -78,13 +78,13 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, StepAction>> = {
 };
 
 /** The hosts to cut node `id` off from: all other nodes, and half of the time the clients too. */
-export function hostsToCutOff({ world, cluster, id, prng }: StepContext): string[] {
+export function hostsToCutOff({ world, cluster, id, prng }: SwarmStepContext): string[] {
   const hosts = prng.chance(0.5) ? cluster.hosts : world.processes.map(({ name }) => name);
   return hosts.filter((host) => host !== cluster.hostOf(id));
 }
 
 export async function partitionNetwork(
-  { cuts, wait }: StepContext,
+  { cuts, wait }: SwarmStepContext,
   one: string[],
   other: string[],
 ): Promise<void> {
@@ -93,13 +93,15 @@ export async function partitionNetwork(
   for (const end of ends) end();
 }
 
-function cutOneWay({ cuts, cluster, id, prng }: StepContext, others: string[]): () => void {
+function cutOneWay({ cuts, cluster, id, prng }: SwarmStepContext, others: string[]): () => void {
   return prng.chance(0.5)
     ? cuts.block([cluster.hostOf(id)], others)
     : cuts.block(others, [cluster.hostOf(id)]);
 }
 
-function degrade(draw: (context: StepContext) => Partial<LinkProfile>): StepAction {
+function degrade(
+  draw: (context: SwarmStepContext) => Partial<NetworkLinkProfile>,
+): SwarmStepAction {
   return withExclusiveResource('links', 'cluster', async (context) => {
     const { world, plan, wait } = context;
     world.network.setProfile({ ...plan.network, ...draw(context) });

@@ -3,13 +3,13 @@ import { RelevoError } from '@relevo/client';
 import { drawReplicatedTopic } from '../draw-plan.ts';
 import type { AdminOperation } from '../swarm-plan.ts';
 import { withExclusiveResource } from './step-context.ts';
-import type { StepAction, StepContext, SwarmContext } from './step-context.ts';
+import type { SwarmStepAction, SwarmStepContext, SwarmContext } from './step-context.ts';
 
 export const ADMIN_CALL_OPTIONS = { timeoutMs: 3_000 } as const;
 /** The operator waits this long for a node to serve, and then goes on. */
 const TIMEOUT_MS = 1_000;
 
-export const OPERATION_ACTIONS: Readonly<Record<AdminOperation, StepAction>> = {
+export const ADMIN_OPERATION_ACTIONS: Readonly<Record<AdminOperation, SwarmStepAction>> = {
   create: ({ topics, plan, prng }) => topics.create(drawReplicatedTopic(prng, plan)),
   delete: ({ topics }) => topics.change('delete'),
   grow: withExclusiveResource('growth', 'cluster', ({ topics }) => topics.change('grow')),
@@ -40,7 +40,7 @@ export const OPERATION_ACTIONS: Readonly<Record<AdminOperation, StepAction>> = {
 };
 
 export function toleratingFailure<Context extends SwarmContext>(
-  action: (context: Context) => ReturnType<StepAction>,
+  action: (context: Context) => ReturnType<SwarmStepAction>,
 ): typeof action {
   return (context) =>
     action(context).catch((error: unknown) => {
@@ -51,7 +51,7 @@ export function toleratingFailure<Context extends SwarmContext>(
 }
 
 /** A topic must inherit nothing from an earlier one with its name. */
-async function recreate({ client, prng }: StepContext): Promise<void> {
+async function recreate({ client, prng }: SwarmStepContext): Promise<void> {
   const topic = `again${prng.uint32()}`;
   const producer = client.producer({ deliveryTimeoutMs: ADMIN_CALL_OPTIONS.timeoutMs });
   const createAndWrite = async (value: string): Promise<void> => {
@@ -65,14 +65,17 @@ async function recreate({ client, prng }: StepContext): Promise<void> {
   await createAndWrite('second');
 }
 
-export async function untilNodeServes({ world, cluster }: StepContext, id: number): Promise<void> {
+export async function untilNodeServes(
+  { world, cluster }: SwarmStepContext,
+  id: number,
+): Promise<void> {
   const endMs = world.nowMs + TIMEOUT_MS;
   await cluster.until(() =>
     cluster.serves(id) || world.nowMs > endMs ? [] : [`node ${id} starts`],
   );
 }
 
-export function addBroker(context: StepContext): Promise<void> {
+export function addBroker(context: SwarmStepContext): Promise<void> {
   const { cluster } = context;
   cluster.absent.delete(cluster.spareBroker);
   cluster.boot(cluster.spareBroker);
@@ -80,7 +83,7 @@ export function addBroker(context: StepContext): Promise<void> {
 }
 
 /** Stops and unregisters the extra broker. If that is refused, as when it has replicas, the broker is restarted. */
-async function removeBroker(context: StepContext): Promise<'skipped' | void> {
+async function removeBroker(context: SwarmStepContext): Promise<'skipped' | void> {
   const { cluster, client, wait } = context;
   const { spareBroker: spare, absent } = cluster;
   await addBroker(context);
@@ -97,7 +100,7 @@ async function removeBroker(context: StepContext): Promise<'skipped' | void> {
 
 /** Does a rolling restart. `change` is called for each node just before it is restarted. */
 export async function restartEachNode(
-  context: StepContext,
+  context: SwarmStepContext,
   change: (id: number) => unknown,
   ids: readonly number[] = context.cluster.members,
 ): Promise<void> {

@@ -4,13 +4,15 @@ import type { KillOptions } from '../../world/simulated-process.ts';
 import { LOSSY_TOPIC } from '../lossy.ts';
 import type { ProcessFault } from '../swarm-plan.ts';
 import { withExclusiveResource } from './step-context.ts';
-import type { StepAction, StepContext } from './step-context.ts';
+import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 /** The length of a rare long pause: ten broker session timeouts. */
 const LONG_PAUSE_MS = 10_000;
 const ELECTION_MS = 3_000;
 
-export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', StepAction>> = {
+export const PROCESS_FAULT_ACTIONS: Readonly<
+  Record<ProcessFault | 'uncleanElection', SwarmStepAction>
+> = {
   kill: (context) => crashAndRestart(context, { unsynced: 'keep' }),
   powerCut: (context) => crashAndRestart(context, { unsynced: 'lose' }),
   silentPowerCut: (context) => crashAndRestart(context, { unsynced: 'lose', silent: true }),
@@ -53,7 +55,7 @@ export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', 
 };
 
 /** Provokes an unclean election: kills the followers until they leave the ISR, restarts them, and kills the leader. */
-async function uncleanElection(context: StepContext): Promise<'skipped' | void> {
+async function uncleanElection(context: SwarmStepContext): Promise<'skipped' | void> {
   const { world, cluster, prng } = context;
   const state = (): PartitionImage | undefined => cluster.partitions(LOSSY_TOPIC)[0];
   const { leader = -1, replicas = [] } = state() ?? {};
@@ -76,7 +78,7 @@ async function uncleanElection(context: StepContext): Promise<'skipped' | void> 
 
 /** Kills the node, and starts it again after `wait`. */
 export function crashAndRestart(
-  { cluster, id, wait }: Pick<StepContext, 'cluster' | 'id' | 'wait'>,
+  { cluster, id, wait }: Pick<SwarmStepContext, 'cluster' | 'id' | 'wait'>,
   how: KillOptions,
 ): Promise<void> {
   return cluster.keepDown(id, () => cluster.process(id).kill(how).then(wait));

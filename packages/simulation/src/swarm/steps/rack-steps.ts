@@ -1,14 +1,14 @@
 /** Faults of a whole rack, and changes of the settings for racks. */
 import { drawPreferredRacks } from '../draw-plan.ts';
-import { MIN_RACKS, RACKS, isDecommission, rackOf } from '../swarm-plan.ts';
+import { LOWEST_MIN_INSYNC_RACKS, RACKS, isDecommission, rackOf } from '../swarm-plan.ts';
 import type { RackStep } from '../swarm-plan.ts';
 import { hostsToCutOff, partitionNetwork } from './network-faults.ts';
 import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
 import { crashAndRestart } from './process-faults.ts';
 import { withExclusiveResource } from './step-context.ts';
-import type { StepAction, StepContext } from './step-context.ts';
+import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
-export const RACK_ACTIONS: Readonly<Record<RackStep, StepAction>> = {
+export const RACK_FAULT_ACTIONS: Readonly<Record<RackStep, SwarmStepAction>> = {
   cutRack: (context) => {
     const inside = nodesInRack(context).map((each) => context.cluster.hostOf(each));
     const outside = hostsToCutOff(context).filter((host) => !inside.includes(host));
@@ -41,11 +41,11 @@ export const RACK_ACTIONS: Readonly<Record<RackStep, StepAction>> = {
     await wait();
     return admin.alterTopicConfig({
       topic,
-      set: { 'min.insync.racks': MIN_RACKS },
+      set: { 'min.insync.racks': LOWEST_MIN_INSYNC_RACKS },
       ...ADMIN_CALL_OPTIONS,
     });
   }),
 };
 
-const nodesInRack = ({ cluster, id }: StepContext): number[] =>
+const nodesInRack = ({ cluster, id }: SwarmStepContext): number[] =>
   cluster.members.filter((other) => rackOf(other) === rackOf(id));

@@ -1,48 +1,51 @@
 /** Runs the faults and admin operations of a random test plan. */
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
-import { categoryOf, isDamage, isDecommission } from '../swarm-plan.ts';
-import type { SwarmStep, StepKind } from '../swarm-plan.ts';
+import { swarmStepCategory, isDataDamageStep, isDecommission } from '../swarm-plan.ts';
+import type { SwarmStep, SwarmStepKind } from '../swarm-plan.ts';
 import { BALANCER_ACTIONS, finishAndDisableBalancer } from './balancing.ts';
 import { watchDecommissions } from './dead-brokers.ts';
-import { DISK_ACTIONS } from './disk-faults.ts';
-import type { TriggerEvents } from './trigger-events.ts';
-import { MOVE_ACTIONS, keepRemovingThrottles } from './moves.ts';
-import { NETWORK_ACTIONS } from './network-faults.ts';
-import { OPERATION_ACTIONS } from './operations.ts';
-import { PROCESS_ACTIONS } from './process-faults.ts';
-import { RACK_ACTIONS } from './rack-steps.ts';
-import type { StepAction, SwarmContext } from './step-context.ts';
-import { STORE_ACTIONS } from './store-faults.ts';
-import { VOTER_ACTIONS } from './voter-changes.ts';
+import { DISK_FAULT_ACTIONS } from './disk-faults.ts';
+import type { FaultTriggerEvents } from './trigger-events.ts';
+import { PARTITION_MOVE_ACTIONS, keepRemovingThrottles } from './moves.ts';
+import { NETWORK_FAULT_ACTIONS } from './network-faults.ts';
+import { ADMIN_OPERATION_ACTIONS } from './operations.ts';
+import { PROCESS_FAULT_ACTIONS } from './process-faults.ts';
+import { RACK_FAULT_ACTIONS } from './rack-steps.ts';
+import type { SwarmStepAction, SwarmContext } from './step-context.ts';
+import { OBJECT_STORE_FAULT_ACTIONS } from './store-faults.ts';
+import { VOTER_CHANGE_ACTIONS } from './voter-changes.ts';
 
-const ACTIONS: Readonly<Record<StepKind, StepAction>> = {
-  ...PROCESS_ACTIONS,
-  ...NETWORK_ACTIONS,
-  ...DISK_ACTIONS,
-  ...STORE_ACTIONS,
-  ...OPERATION_ACTIONS,
-  ...VOTER_ACTIONS,
-  ...MOVE_ACTIONS,
+const ACTIONS: Readonly<Record<SwarmStepKind, SwarmStepAction>> = {
+  ...PROCESS_FAULT_ACTIONS,
+  ...NETWORK_FAULT_ACTIONS,
+  ...DISK_FAULT_ACTIONS,
+  ...OBJECT_STORE_FAULT_ACTIONS,
+  ...ADMIN_OPERATION_ACTIONS,
+  ...VOTER_CHANGE_ACTIONS,
+  ...PARTITION_MOVE_ACTIONS,
   ...BALANCER_ACTIONS,
-  ...RACK_ACTIONS,
+  ...RACK_FAULT_ACTIONS,
 };
 /** How long the quorum must keep one leader to count as stable: four election timeouts. */
 const STABLE_MS = 2_000;
 
 /** Runs the plan's faults and admin operations. Resolves when all are over and the cluster is healthy. */
-export async function runSteps(swarm: SwarmContext, moments: TriggerEvents): Promise<void> {
+export async function runSwarmSteps(
+  swarm: SwarmContext,
+  moments: FaultTriggerEvents,
+): Promise<void> {
   const { world, plan, cluster } = swarm;
   const aimed: Promise<void>[] = [];
   const timed = plan.steps.map(async (step) => {
     await world.sleep(step.atMs);
-    const running = runStep(swarm, step, moments);
+    const running = runSwarmStep(swarm, step, moments);
     if (step.trigger === undefined) await running;
     else aimed.push(running);
   });
   await Promise.all([...timed, world.sleep(plan.durationMs)]);
   await outlastCut(swarm);
-  const stopLifting = plan.steps.some(({ kind }) => kind in MOVE_ACTIONS)
+  const stopLifting = plan.steps.some(({ kind }) => kind in PARTITION_MOVE_ACTIONS)
     ? keepRemovingThrottles(swarm)
     : undefined;
   const endFaults = (): Promise<unknown> => {
@@ -63,10 +66,10 @@ export async function runSteps(swarm: SwarmContext, moments: TriggerEvents): Pro
   await finishAndDisableBalancer(swarm);
 }
 
-export async function runStep(
+export async function runSwarmStep(
   swarm: SwarmContext,
   step: SwarmStep,
-  moments: TriggerEvents,
+  moments: FaultTriggerEvents,
 ): Promise<void> {
   const { world, cluster, plan } = swarm;
   const { kind, trigger, lastsMs } = step;
@@ -77,8 +80,8 @@ export async function runStep(
     world.count(`trigger: ${trigger}`);
     if (prng.chance(0.5)) await world.sleep(prng.exponential(3));
   }
-  const id = isDamage(kind) ? cluster.damage.pickNode(aim, plan.damagedMax) : aim;
-  const category = categoryOf(kind);
+  const id = isDataDamageStep(kind) ? cluster.damage.pickNode(aim, plan.damagedMax) : aim;
+  const category = swarmStepCategory(kind);
   const target = category === 'admin' ? 'scenario' : cluster.hostOf(id);
   world.note(category, target, trigger === undefined ? kind : `${kind} at ${trigger}`);
   const outcome = await ACTIONS[kind]({ ...swarm, id, prng, wait: () => world.sleep(lastsMs) });

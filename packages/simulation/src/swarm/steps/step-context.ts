@@ -17,7 +17,7 @@ export interface SwarmContext extends ClusterFixture {
   readonly claimed: Set<string>;
 }
 
-export interface StepContext extends SwarmContext {
+export interface SwarmStepContext extends SwarmContext {
   /** The node to hit. */
   readonly id: number;
   readonly prng: Prng;
@@ -26,11 +26,11 @@ export interface StepContext extends SwarmContext {
 }
 
 /** Resolves when the step is over. `skipped`: it was not possible at this moment. */
-export type StepAction = (context: StepContext) => Promise<'skipped' | void>;
+export type SwarmStepAction = (context: SwarmStepContext) => Promise<'skipped' | void>;
 
 /** Wraps a fault so that it locks the resource `what` while it runs. If that is already locked, it is skipped. */
 export const withExclusiveResource =
-  (what: string, scope: 'node' | 'cluster', action: StepAction): StepAction =>
+  (what: string, scope: 'node' | 'cluster', action: SwarmStepAction): SwarmStepAction =>
   async (context) => {
     const key = scope === 'node' ? `${what} ${context.id}` : what;
     if (context.claimed.has(key)) return 'skipped';

@@ -1,21 +1,21 @@
 /** Faults of the object store. Half of them hit one node, and the others all. */
-import { drawStoreFaults } from '../../world/simulated-store.ts';
-import type { SimulatedStore } from '../../world/simulated-store.ts';
-import type { StoreFault } from '../swarm-plan.ts';
+import { drawObjectStoreFaults } from '../../world/simulated-store.ts';
+import type { SimulatedObjectStore } from '../../world/simulated-store.ts';
+import type { ObjectStoreFault } from '../swarm-plan.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { StepAction } from './step-context.ts';
+import type { SwarmStepAction } from './step-context.ts';
 
 const storeFault =
   (
-    begin: (store: SimulatedStore, host: string | undefined, prng: Prng) => () => void,
-  ): StepAction =>
+    begin: (store: SimulatedObjectStore, host: string | undefined, prng: Prng) => () => void,
+  ): SwarmStepAction =>
   async ({ cluster, id, prng, wait }) => {
     if (cluster.store === undefined) return 'skipped';
     const end = begin(cluster.store, prng.chance(0.5) ? cluster.hostOf(id) : undefined, prng);
     return wait().then(end);
   };
 
-export const STORE_ACTIONS: Readonly<Record<StoreFault, StepAction>> = {
+export const OBJECT_STORE_FAULT_ACTIONS: Readonly<Record<ObjectStoreFault, SwarmStepAction>> = {
   storeOutage: storeFault((store, host, prng) =>
     store.outage({
       host,
@@ -30,6 +30,9 @@ export const STORE_ACTIONS: Readonly<Record<StoreFault, StepAction>> = {
     ),
   ),
   flakyStore: storeFault((store, host, prng) =>
-    store.degrade(drawStoreFaults(prng), (request) => (host ?? request.host) === request.host),
+    store.degrade(
+      drawObjectStoreFaults(prng),
+      (request) => (host ?? request.host) === request.host,
+    ),
   ),
 };

@@ -3,10 +3,10 @@ import { watchAppends } from '../../checkers/log-recorder.ts';
 import type { SimulatedCluster } from '../../cluster/simulated-cluster.ts';
 import type { DiskOperation } from '../../world/simulated-disk-port.ts';
 import type { LogLine, World } from '../../world/world.ts';
-import type { Trigger } from '../swarm-plan.ts';
+import type { SwarmFaultTrigger } from '../swarm-plan.ts';
 
 /** Maps log events to the trigger that they fire, and to the log field that names the node concerned. */
-const LINES = new Map<string, readonly [Trigger, string]>([
+const LINES = new Map<string, readonly [SwarmFaultTrigger, string]>([
   ['snapshot of the metadata log installed', ['snapshotInstall', 'node']],
   ['leadership returned to the preferred replica', ['handBack', 'to']],
   ['broker registered', ['registration', 'broker']],
@@ -17,7 +17,7 @@ const LINES = new Map<string, readonly [Trigger, string]>([
   ['a voter was removed on request', ['voterChange', 'node']],
   ['truncated to follow the leader', ['truncation', 'node']],
 ]);
-const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
+const OPERATIONS: readonly (readonly [SwarmFaultTrigger, DiskOperation, RegExp])[] = [
   ['truncation', 'truncate', /\.log$/],
   // A metadata snapshot is written, whether the node has made it or received it from the leader.
   ['snapshot', 'write', /\/quorum\/.*\.checkpoint/],
@@ -26,8 +26,8 @@ const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
   ['segmentRoll', 'open', /-\d+\/0*[1-9]\d*\.log$/],
 ];
 
-export class TriggerEvents {
-  readonly #waiting = new Map<Trigger, ((node: number | undefined) => void)[]>();
+export class FaultTriggerEvents {
+  readonly #waiting = new Map<SwarmFaultTrigger, ((node: number | undefined) => void)[]>();
 
   constructor(world: World, cluster: SimulatedCluster) {
     world.logListeners.add((line) => {
@@ -54,7 +54,7 @@ export class TriggerEvents {
   }
 
   /** Waits for the trigger event, and resolves with the node that it concerns, or with undefined after `close`. */
-  next(trigger: Trigger): Promise<number | undefined> {
+  next(trigger: SwarmFaultTrigger): Promise<number | undefined> {
     return new Promise((resolve) =>
       this.#waiting.set(trigger, [...(this.#waiting.get(trigger) ?? []), resolve]),
     );
@@ -71,7 +71,7 @@ export class TriggerEvents {
     for (const trigger of this.#waiting.keys()) this.#reached(trigger, undefined);
   }
 
-  #reached(trigger: Trigger, node: number | undefined): void {
+  #reached(trigger: SwarmFaultTrigger, node: number | undefined): void {
     for (const resolve of this.#waiting.get(trigger) ?? []) resolve(node);
     this.#waiting.delete(trigger);
   }

@@ -3,7 +3,7 @@ import { RelevoError } from '@relevo/client';
 import type { VoterChange } from '../swarm-plan.ts';
 import { untilNodeServes, toleratingFailure, restartEachNode } from './operations.ts';
 import { withExclusiveResource } from './step-context.ts';
-import type { StepAction, StepContext } from './step-context.ts';
+import type { SwarmStepAction, SwarmStepContext } from './step-context.ts';
 
 /** The fewest voters that a run keeps, so that the quorum survives one damaged disk. */
 const VOTERS_MIN = 3;
@@ -15,13 +15,13 @@ const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
 
-export const VOTER_ACTIONS: Readonly<Record<VoterChange, StepAction>> = {
+export const VOTER_CHANGE_ACTIONS: Readonly<Record<VoterChange, SwarmStepAction>> = {
   addVoter: withExclusiveResource('members', 'cluster', addVoter),
   removeVoter: withExclusiveResource('members', 'cluster', removeVoter),
 };
 
 /** Adds a voter to the settings, and restarts the nodes in random order. It may be elected before all know of it. */
-async function addVoter(context: StepContext): Promise<'skipped' | void> {
+async function addVoter(context: SwarmStepContext): Promise<'skipped' | void> {
   const { cluster, plan, prng } = context;
   const ids = Array.from({ length: plan.nodes }, (_, id) => id);
   const others = [...ids, cluster.spareVoter].filter((id) => !cluster.voters.includes(id));
@@ -34,14 +34,14 @@ async function addVoter(context: StepContext): Promise<'skipped' | void> {
   await giveVote(context, added);
 }
 
-const giveVote = (context: StepContext, id: number): Promise<void> =>
+const giveVote = (context: SwarmStepContext, id: number): Promise<void> =>
   new Promise((resolve) => {
     void addUntilConfirmed(context, id).then(resolve);
     void context.world.sleep(ADD_WITHIN_MS).then(resolve);
   });
 
 /** Retries `addVoter` until the node votes. The settings alone do not bring back a voter that was removed. */
-async function addUntilConfirmed(context: StepContext, id: number): Promise<void> {
+async function addUntilConfirmed(context: SwarmStepContext, id: number): Promise<void> {
   const { client, cluster, world } = context;
   const add = toleratingFailure(async () => {
     // Call this even if the node is a voter: an earlier, timed-out removal could still take effect.
@@ -58,11 +58,11 @@ async function addUntilConfirmed(context: StepContext, id: number): Promise<void
 }
 
 /** Removes a voter, after adding another if too few would remain. A failed removal is rolled back. */
-async function removeVoter(context: StepContext): Promise<'skipped' | void> {
+async function removeVoter(context: SwarmStepContext): Promise<'skipped' | void> {
   const { cluster, plan, client, prng } = context;
   if (cluster.voters.length <= VOTERS_MIN) await addVoter(context);
   const before = cluster.voters;
-  const areAllVoters: StepAction = () =>
+  const areAllVoters: SwarmStepAction = () =>
     Promise.resolve(cluster.monitor.quorum.voters.length === before.length ? undefined : 'skipped');
   if (before.length <= VOTERS_MIN || !(await succeeds(context, areAllVoters))) return 'skipped';
   const removed = before.includes(context.id) ? context.id : prng.pick(before);
@@ -78,7 +78,7 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
     await untilNodeServes(context, removed);
   };
   const after = before.filter((id) => id !== removed);
-  const remove: StepAction = () => client.admin.removeVoter(removed, CALL);
+  const remove: SwarmStepAction = () => client.admin.removeVoter(removed, CALL);
   // In this variant, the removed voter keeps running as an observer, and no settings change.
   if (removed < plan.brokers && prng.chance(0.5)) {
     cluster.voters = after;
@@ -94,7 +94,7 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
   return 'skipped';
 }
 
-async function succeeds(context: StepContext, action: StepAction): Promise<boolean> {
+async function succeeds(context: SwarmStepContext, action: SwarmStepAction): Promise<boolean> {
   for (let left = ATTEMPTS; left > 0; left--) {
     if ((await toleratingFailure(action)(context)) !== 'skipped') return true;
     await context.world.sleep(PAUSE_MS);

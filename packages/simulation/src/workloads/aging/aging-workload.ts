@@ -4,14 +4,14 @@ import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import { ExpiryChecker, CLOCK_TOLERANCE_MS } from '../../checkers/expiry-checker.ts';
-import type { ExpiringKind, Presence } from '../../checkers/expiry-checker.ts';
+import type { ExpiringItemKind, ExpiringItemPresence } from '../../checkers/expiry-checker.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { repeatUntilStopped } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
 import { recordPresence, tombstonePresence } from './stored-presence.ts';
 import { ScheduleTickChecker } from './ticks.ts';
 
-export const LIFETIME_MS = 8_000;
+export const EXPIRING_DATA_LIFETIME_MS = 8_000;
 /** The lowest `offsets.retention.minutes`. */
 export const GROUP_LIFETIME_MS = 60_000;
 const FAR_MS = 20 * 86_400_000;
@@ -20,10 +20,10 @@ const ROUND_MS = 2_500;
 /** A restore point that a fault delays is dated up to this long before it appears. */
 const POINT_TAKES_MS = 30_000;
 
-export const AGING_SETTINGS: Readonly<Record<string, string>> = {
+export const DATA_EXPIRY_SETTINGS: Readonly<Record<string, string>> = {
   'backup.interval.ms': '5000',
-  'backup.retention.ms': `${LIFETIME_MS}`,
-  'deleted.topic.retention.ms': `${LIFETIME_MS}`,
+  'backup.retention.ms': `${EXPIRING_DATA_LIFETIME_MS}`,
+  'deleted.topic.retention.ms': `${EXPIRING_DATA_LIFETIME_MS}`,
   'log.cleaner.backoff.ms': '1000',
   'log.cleaner.dedupe.buffer.size': '65536',
   'log.retention.check.interval.ms': '1000',
@@ -34,9 +34,9 @@ export const AGING_SETTINGS: Readonly<Record<string, string>> = {
 };
 
 /** How to find out whether a new thing is still there, and the date that the cluster gave it. */
-type Made = readonly [presence: () => Presence, stampMs?: number | undefined];
+type Made = readonly [presence: () => ExpiringItemPresence, stampMs?: number | undefined];
 
-export class AgingWorkload {
+export class DataExpiryWorkload {
   readonly lifetimes: ExpiryChecker;
   readonly ticks: ScheduleTickChecker;
   readonly anomalies: string[] = [];
@@ -72,10 +72,10 @@ export class AgingWorkload {
     const { world, client } = this.#rig;
     const factor = Math.min(3, order.length);
     const ledBy = (at: number): number[] => [...order, ...order].slice(at, at + factor);
-    const aging = { 'retention.ms': LIFETIME_MS, 'segment.ms': 1_000 };
+    const aging = { 'retention.ms': EXPIRING_DATA_LIFETIME_MS, 'segment.ms': 1_000 };
     const compacted = {
       'cleanup.policy': 'compact',
-      'delete.retention.ms': LIFETIME_MS,
+      'delete.retention.ms': EXPIRING_DATA_LIFETIME_MS,
       'max.compaction.lag.ms': 1_000,
     };
     for (const [topic, at, config] of [
@@ -117,7 +117,7 @@ export class AgingWorkload {
       this.createRestorePoint(),
       this.#deleteTopic(),
       this.#leaveGroup(),
-      this.#delayJob(LIFETIME_MS),
+      this.#delayJob(EXPIRING_DATA_LIFETIME_MS),
       this.failJob(),
     ]);
   }
@@ -152,7 +152,7 @@ export class AgingWorkload {
 
   createRestorePoint(): Promise<void> {
     const { cluster, client } = this.#rig;
-    return this.#make('restore point', LIFETIME_MS, async () => {
+    return this.#make('restore point', EXPIRING_DATA_LIFETIME_MS, async () => {
       const { id, timeMs } = await client.admin.backups.create();
       return [() => presenceOf(cluster.image.points.has(id)), timeMs];
     });
@@ -166,14 +166,14 @@ export class AgingWorkload {
   }
 
   #sendRecord(topic: string): Promise<void> {
-    return this.#make('record', LIFETIME_MS, async (value) => {
+    return this.#make('record', EXPIRING_DATA_LIFETIME_MS, async (value) => {
       const { offset, timestamp } = await this.#producer.send({ topic, value });
       return [() => recordPresence(this.#rig.cluster, partitionName(topic, 0), offset), timestamp];
     });
   }
 
   #deleteKey(): Promise<void> {
-    return this.#make('tombstone', LIFETIME_MS, async (key) => {
+    return this.#make('tombstone', EXPIRING_DATA_LIFETIME_MS, async (key) => {
       const topic = 'prices';
       await this.#producer.send({ topic, key, value: 'secret' });
       const { offset } = await this.#producer.send({ topic, key, value: null });
@@ -184,7 +184,7 @@ export class AgingWorkload {
 
   #deleteTopic(): Promise<void> {
     const { cluster, client } = this.#rig;
-    return this.#make('deleted topic', LIFETIME_MS, async (topic) => {
+    return this.#make('deleted topic', EXPIRING_DATA_LIFETIME_MS, async (topic) => {
       const replicationFactor = Math.min(2, this.#brokers.length);
       await client.admin.createTopic({ topic, partitions: 1, replicationFactor });
       const { id } = defined(cluster.image.topicsByName.get(topic), 'the topic was created');
@@ -219,8 +219,8 @@ export class AgingWorkload {
         const value = String(job.value);
         if (value.startsWith('failing') && !failed.has(value)) {
           failed.add(value);
-          void this.#make('back-off', LIFETIME_MS, async () => {
-            await job.release({ delayMs: LIFETIME_MS });
+          void this.#make('back-off', EXPIRING_DATA_LIFETIME_MS, async () => {
+            await job.release({ delayMs: EXPIRING_DATA_LIFETIME_MS });
             return [() => presenceOf(!this.#done.has(value))];
           });
         } else {
@@ -269,14 +269,14 @@ export class AgingWorkload {
     });
   }
 
-  #checkDate(kind: ExpiringKind, name: string, stampMs: number, sinceMs: number): void {
+  #checkDate(kind: ExpiringItemKind, name: string, stampMs: number, sinceMs: number): void {
     const offMs = stampMs - Math.min(Math.max(stampMs, sinceMs), this.#nowMs());
     if (this.#knowsTime && Math.abs(offMs) > CLOCK_TOLERANCE_MS)
       this.report(`misdated ${kind}: the date of ${name} is off by ${Math.round(offMs)} ms`);
   }
 
   #make(
-    kind: ExpiringKind,
+    kind: ExpiringItemKind,
     lifetimeMs: number,
     make: (name: string) => Promise<Made>,
   ): Promise<void> {
@@ -310,4 +310,4 @@ export class AgingWorkload {
   }
 }
 
-const presenceOf = (isThere: boolean): Presence => (isThere ? 'kept' : 'gone');
+const presenceOf = (isThere: boolean): ExpiringItemPresence => (isThere ? 'kept' : 'gone');

@@ -1,15 +1,19 @@
 /** Looks at the disks of the running replicas for a record, so that a follower's early deletion is seen too. */
 import { LOG_SUFFIX } from '@relevo/log/files/file-names';
-import type { Presence } from '../../checkers/expiry-checker.ts';
+import type { ExpiringItemPresence } from '../../checkers/expiry-checker.ts';
 import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../../checkers/replica-checker.ts';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 
 /** The position of the number of records in a batch. */
 const RECORD_COUNT_AT = 57;
 
 /** Whether retention has deleted the record at this offset. */
-export function recordPresence(cluster: CheckedCluster, name: string, offset: number): Presence {
+export function recordPresence(
+  cluster: InvariantCheckedCluster,
+  name: string,
+  offset: number,
+): ExpiringItemPresence {
   const stored = presenceOn(cluster, name, ({ disk, dataDir }) => {
     const directory = replicaDirectoryOf(dataDir, name);
     const files = disk.lookup(directory) === undefined ? [] : disk.list(directory);
@@ -22,10 +26,10 @@ export function recordPresence(cluster: CheckedCluster, name: string, offset: nu
 
 /** Whether compaction has removed the tombstone at this offset. It must be alone in its batch, and not the last record. */
 export const tombstonePresence = (
-  cluster: CheckedCluster,
+  cluster: InvariantCheckedCluster,
   name: string,
   offset: number,
-): Presence =>
+): ExpiringItemPresence =>
   presenceOn(cluster, name, ({ disk, dataDir }) => {
     const batch = segmentBatches(disk, dataDir, name).find((each) => each.baseOffset >= offset);
     if (batch === undefined) return false;
@@ -34,10 +38,10 @@ export const tombstonePresence = (
   });
 
 function presenceOn(
-  cluster: CheckedCluster,
+  cluster: InvariantCheckedCluster,
   name: string,
   isGoneFrom: (replica: ReplicaOnDisk) => boolean,
-): Presence {
+): ExpiringItemPresence {
   const replicas = cluster.replicasOf(name);
   // The files of a broker that is down or starting may be torn.
   const gone = replicas.filter((each) => cluster.serves(each.broker) && isGoneFrom(each));

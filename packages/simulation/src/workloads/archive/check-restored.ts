@@ -1,16 +1,19 @@
 /** Checks that restored topics have the records that were committed when the backup was taken (invariant B2). */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
-import type { ModelPartition, ModelRestorePoint } from '../../checkers/archive-checker.ts';
+import type {
+  ExpectedPartitionBackup,
+  ExpectedRestorePoint,
+} from '../../checkers/archive-checker.ts';
 import {
-  firstDifference,
+  firstRecordDifference,
   lastValuesByKey,
-  recordsIn,
+  decodeRecordsOfBatch,
   decodeLatin1,
-  visibleRecords,
+  readCommittedVisibleRecords,
 } from '../../checkers/commits.ts';
 import type { PlainRecord } from '../../checkers/commits.ts';
-import { assertInRun } from '../../cluster/run.ts';
+import { assertInSimulation } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { World } from '../../world/world.ts';
 import { readUntil } from '../rig.ts';
@@ -25,7 +28,10 @@ import {
 const RETRY_MS = 100;
 
 /** Resolves with undefined if the cluster refuses the call, or does not answer. */
-export const tryCall = <Result>(world: World, call: Promise<Result>): Promise<Result | undefined> =>
+export const tryClusterCall = <Result>(
+  world: World,
+  call: Promise<Result>,
+): Promise<Result | undefined> =>
   call.catch((error: unknown) => {
     if (!(error instanceof RelevoError)) throw error;
     world.note('admin', 'archive', `failed: ${error.code} ${error.message}`);
@@ -33,16 +39,16 @@ export const tryCall = <Result>(world: World, call: Promise<Result>): Promise<Re
   });
 
 /** Repeats the call until it has a result. */
-export async function withRetries<Result>(
+export async function retryUntilClusterAnswers<Result>(
   world: World,
   what: string,
   call: () => Promise<Result | undefined>,
 ): Promise<Result> {
   const deadlineMs = world.nowMs + LIVENESS_TIMEOUT_MS;
   for (;;) {
-    const result = await world.within(what, LIVENESS_TIMEOUT_MS, tryCall(world, call()));
+    const result = await world.within(what, LIVENESS_TIMEOUT_MS, tryClusterCall(world, call()));
     if (result !== undefined) return result;
-    assertInRun(world.nowMs < deadlineMs, `liveness: gave up waiting until ${what}`);
+    assertInSimulation(world.nowMs < deadlineMs, `liveness: gave up waiting until ${what}`);
     await world.sleep(RETRY_MS);
   }
 }
@@ -50,8 +56,8 @@ export async function withRetries<Result>(
 /** Checks that a restored partition has the restore point's records, by writing a record and reading up to it. */
 export async function checkRestoredPartition(
   rig: ClusterFixture,
-  point: ModelRestorePoint,
-  model: ModelPartition,
+  point: ExpectedRestorePoint,
+  model: ExpectedPartitionBackup,
   topic: string = model.topic,
 ): Promise<void> {
   const { world, client } = rig;
@@ -60,12 +66,12 @@ export async function checkRestoredPartition(
   const producer = client.producer({ lingerMs: 0 });
   // Use a unique key, so that compaction cannot replace a restored record with this one.
   const newKey = `after ${String(endOffset).padStart(11, '0')}`;
-  const { offset: last } = await withRetries(world, `${name} is written`, () =>
+  const { offset: last } = await retryUntilClusterAnswers(world, `${name} is written`, () =>
     producer.send({ topic, partition, key: newKey, value: 'new' }),
   );
   await producer.close();
-  assertInRun(last >= endOffset, `B2: ${name} has assigned offset ${last} again`);
-  const found = await withRetries(world, `${name} is read`, async () => {
+  assertInSimulation(last >= endOffset, `B2: ${name} has assigned offset ${last} again`);
+  const found = await retryUntilClusterAnswers(world, `${name} is read`, async () => {
     const records: PlainRecord[] = [];
     const partitions = [{ topic, partition, from: 'earliest' as const }];
     await readUntil(
@@ -79,13 +85,13 @@ export async function checkRestoredPartition(
     );
     return records;
   });
-  const expected = visibleRecords(model.batches, point.decided).filter(
+  const expected = readCommittedVisibleRecords(model.batches, point.decided).filter(
     ({ offset }) => offset >= startOffset,
   );
   const wrong = isCompacted
-    ? firstDifference(lastValuesByKey(found), lastValuesByKey(expected))
-    : firstDifference(found, expected);
-  assertInRun(wrong === undefined, `B2: ${name} ${wrong}`);
+    ? firstRecordDifference(lastValuesByKey(found), lastValuesByKey(expected))
+    : firstRecordDifference(found, expected);
+  assertInSimulation(wrong === undefined, `B2: ${name} ${wrong}`);
   world.count('archive: restored records read', found.length);
 }
 
@@ -96,22 +102,26 @@ export async function checkRestoredPartition(
 export async function checkRestoredTransactions(
   old: ClusterFixture,
   { world, client, cluster }: ClusterFixture,
-  point: ModelRestorePoint,
+  point: ExpectedRestorePoint,
 ): Promise<void> {
-  const partitionsOf = (...topics: string[]): ModelPartition[] =>
+  const partitionsOf = (...topics: string[]): ExpectedPartitionBackup[] =>
     point.partitions.filter(({ topic }) => topics.includes(topic));
-  const logOf = ({ monitor }: ClusterFixture['cluster'], at: ModelPartition): Uint8Array[] =>
-    monitor.partitions.commits(at).map(({ batch }) => batch);
-  const restored = (at: ModelPartition): PlainRecord[] =>
-    visibleRecords(logOf(cluster, at)).filter(({ offset }) => offset < at.endOffset);
+  const logOf = (
+    { monitor }: ClusterFixture['cluster'],
+    at: ExpectedPartitionBackup,
+  ): Uint8Array[] => monitor.partitions.commits(at).map(({ batch }) => batch);
+  const restored = (at: ExpectedPartitionBackup): PlainRecord[] =>
+    readCommittedVisibleRecords(logOf(cluster, at)).filter(({ offset }) => offset < at.endOffset);
 
   // Returns the transaction that wrote a value: `t7` for the value `t7.2`.
   const nameOf = (value: string | null): string | undefined => value?.split('.')[0];
   const written = partitionsOf(INPUT_TOPIC, COMPACTED_INPUT_TOPIC);
   const values = new Set(written.flatMap(restored).map(({ value }) => value));
   const committed = new Set(Array.from(values, nameOf));
-  for (const { value } of written.flatMap((at) => logOf(old.cluster, at).flatMap(recordsIn)))
-    assertInRun(
+  for (const { value } of written.flatMap((at) =>
+    logOf(old.cluster, at).flatMap(decodeRecordsOfBatch),
+  ))
+    assertInSimulation(
       values.has(value) || !committed.has(nameOf(value)),
       `B2: point ${point.id} has a torn transaction, without ${value}`,
     );
@@ -119,7 +129,7 @@ export async function checkRestoredTransactions(
   const outputs = partitionsOf(OUTPUT_TOPIC)
     .flatMap(restored)
     .map(({ value }) => String(value));
-  const offsets = await withRetries(world, 'the offsets are known', async () => {
+  const offsets = await retryUntilClusterAnswers(world, 'the offsets are known', async () => {
     if (cluster.unstablePartitions().length > 0) return undefined;
     const { groups } = await client.admin.listGroups();
     return groups.some(({ group }) => group === GROUP)
@@ -131,7 +141,7 @@ export async function checkRestoredTransactions(
     return restored(at).flatMap(({ offset, value }) => (offset < next ? String(value) : []));
   });
   const [consumed, produced] = [inputs, outputs].map((each) => each.sort().join());
-  assertInRun(
+  assertInSimulation(
     consumed === produced,
     `B2: the offsets of point ${point.id} cover ${consumed}, but its outputs are ${produced}`,
   );

@@ -2,19 +2,19 @@
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { LiveTopic } from '@relevo/controller/image';
-import { pointerOf } from '@relevo/controller/parts/archive';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
 import {
-  firstDifference,
-  recordsIn,
+  firstRecordDifference,
+  decodeRecordsOfBatch,
   decodeLatin1,
-  visibleRecords,
+  readCommittedVisibleRecords,
 } from '../../checkers/commits.ts';
 import type { PlainRecord } from '../../checkers/commits.ts';
 import { storedBatches } from '../../checkers/replica-checker.ts';
-import { assertInRun } from '../../cluster/run.ts';
+import { assertInSimulation } from '../../cluster/run.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { tryCall } from './check-restored.ts';
+import { tryClusterCall } from './check-restored.ts';
 
 const READ_MS = 1_000;
 
@@ -27,13 +27,13 @@ export async function readTieredRecords(
   const { id: topicId, name: topic, storageName } = image;
   const partition = prng.integer(0, image.partitions.length - 1);
   const name = partitionName(storageName, partition);
-  const { startOffset, endOffset } = pointerOf(cluster.image, topicId, partition);
+  const { startOffset, endOffset } = archivePointerOf(cluster.image, topicId, partition);
   const leader = cluster.leaderOf(name);
   if (leader === undefined) return;
   const { disk, dataDir } = cluster.replica(leader.broker);
   const localStart = storedBatches(disk, dataDir, name)[0]?.baseOffset ?? leader.highWatermark;
   const isCovered = localStart <= Math.max(endOffset, leader.logStartOffset);
-  assertInRun(
+  assertInSimulation(
     isCovered || cluster.damage.has(leader.broker),
     `B1: ${name} is uploaded up to ${endOffset}, but its leader's disk starts at ${localStart}`,
   );
@@ -42,7 +42,7 @@ export async function readTieredRecords(
     cluster.monitor.partitions.commits({ topicId, partition }).map(({ batch }) => batch);
   const from = prng.integer(startOffset, endOffset - 1);
   const expected = (): PlainRecord[] =>
-    visibleRecords(log()).filter(({ offset }) => offset >= from);
+    readCommittedVisibleRecords(log()).filter(({ offset }) => offset >= from);
   const [first, ...more] = expected();
   if (first === undefined) return;
   const isDeleted = (offset: number): boolean => {
@@ -68,13 +68,13 @@ export async function readTieredRecords(
   } catch (error) {
     if (!(error instanceof RelevoError)) throw error;
     const isDamage = error.code === 'CORRUPT_RECORDS' && cluster.damage.corruptedNodes.size > 0;
-    assertInRun(
+    assertInSimulation(
       isDamage || isDeleted(from),
       `B1: a reader of ${name}@${from} has failed: ${error.message}`,
     );
   }
-  const wrong = firstDifference(found, expected().slice(0, found.length));
-  assertInRun(wrong === undefined, `B1: a reader of ${name}@${from} ${wrong}`);
+  const wrong = firstRecordDifference(found, expected().slice(0, found.length));
+  assertInSimulation(wrong === undefined, `B1: a reader of ${name}@${from} ${wrong}`);
   world.count(
     'archive: remote records read',
     found.filter(({ offset }) => offset < localStart).length,
@@ -87,13 +87,13 @@ export async function readTieredRecords(
     at: timestamp,
     timeoutMs: READ_MS,
   });
-  const [answer] = (await tryCall(world, lookup)) ?? [];
+  const [answer] = (await tryClusterCall(world, lookup)) ?? [];
   const { offset } =
     log()
-      .flatMap(recordsIn)
+      .flatMap(decodeRecordsOfBatch)
       .find((each) => each.timestamp >= timestamp) ?? first;
   if (answer === undefined || isDeleted(offset)) return;
-  assertInRun(
+  assertInSimulation(
     answer.offset === offset,
     `B1: ${name} finds time ${timestamp} at ${answer.offset}, not at ${offset}`,
   );

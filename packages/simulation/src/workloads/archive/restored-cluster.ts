@@ -1,20 +1,20 @@
 /** An empty cluster that restores a backup under faults, while the original cluster keeps running. */
 import { defined } from '@relevo/base/assert';
-import type { ArchiveChecker, ModelRestorePoint } from '../../checkers/archive-checker.ts';
-import { CheckedCluster } from '../../cluster/checked-cluster.ts';
-import type { ClusterOptions } from '../../cluster/simulated-cluster.ts';
+import type { ArchiveChecker, ExpectedRestorePoint } from '../../checkers/archive-checker.ts';
+import { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { SimulatedClusterOptions } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
-import { drawStoreFaults } from '../../world/simulated-store.ts';
+import { drawObjectStoreFaults } from '../../world/simulated-store.ts';
 import type { ClusterFixture } from '../rig.ts';
 import { connectClient } from '../workload.ts';
 import {
   checkRestoredPartition,
   checkRestoredTransactions,
-  withRetries,
+  retryUntilClusterAnswers,
 } from './check-restored.ts';
 
 export interface RestoredCluster extends ClusterFixture {
-  readonly point: ModelRestorePoint;
+  readonly point: ExpectedRestorePoint;
 }
 
 /** Picks a complete restore point. It prefers those taken during a transaction's commit, because they are rare. */
@@ -22,7 +22,7 @@ export function pickRestorePoint(
   { cluster }: ClusterFixture,
   checker: ArchiveChecker,
   prng: Prng,
-): ModelRestorePoint | undefined {
+): ExpectedRestorePoint | undefined {
   const listed = [...cluster.image.points.keys()].flatMap((id) => checker.points.get(id) ?? []);
   return prng
     .shuffled(listed.filter(({ isPartial }) => !isPartial))
@@ -32,11 +32,11 @@ export function pickRestorePoint(
 export async function restoreCluster(
   old: ClusterFixture,
   checker: ArchiveChecker,
-  options: ClusterOptions,
+  options: SimulatedClusterOptions,
 ): Promise<RestoredCluster> {
   const { world } = old;
   const prng = world.prng.split(`restore/${options.name}`);
-  const cluster = new CheckedCluster(world, {
+  const cluster = new InvariantCheckedCluster(world, {
     ...options,
     store: checker.store,
     isRecorded: (name) => name.startsWith('__'),
@@ -57,7 +57,7 @@ export async function restoreCluster(
   );
   // Before each retry, check whether the failed call took effect, and pick a point that still
   // exists.
-  const id = await withRetries(world, 'a cluster is restored', async () => {
+  const id = await retryUntilClusterAnswers(world, 'a cluster is restored', async () => {
     const restoredFrom = (): string | undefined => cluster.image.archive?.restoredFrom || undefined;
     if (restoredFrom() === undefined)
       await client.admin.backups.restoreCluster(
@@ -83,7 +83,7 @@ export async function checkRestoredCluster(restored: RestoredCluster): Promise<v
 }
 
 async function disturb(
-  cluster: CheckedCluster,
+  cluster: InvariantCheckedCluster,
   { store }: ArchiveChecker,
   prng: Prng,
 ): Promise<void> {
@@ -102,7 +102,7 @@ async function disturb(
     isolate: () => cluster.isolate(id, { out: true, into: true }, []),
     storeOutage: () => store.outage({ host: cluster.hostOf(id) }),
     flakyStore: () =>
-      store.degrade(drawStoreFaults(prng), ({ host }) => cluster.hosts.includes(host)),
+      store.degrade(drawObjectStoreFaults(prng), ({ host }) => cluster.hosts.includes(host)),
   };
   // Most faults hit the leaders while they load their partitions.
   if (prng.chance(0.7))

@@ -1,15 +1,19 @@
 /** Compares what the HTTP clients saw with the committed records of a topic, which are in order for each partition. */
-import type { KeyedRequest, PlacedRecord, LeasedRead } from './http-history.ts';
+import type {
+  IdempotencyKeyedRequest,
+  RecordAtLogPosition,
+  LeasedHttpRead,
+} from './http-history.ts';
 
 /** The tolerance in comparisons of lease times, because a coordinator's clock runs slightly fast or slow. */
 const DRIFT_MS = 1;
 
 export function* checkIdempotencyKeys(
-  requests: readonly KeyedRequest[],
-  log: readonly PlacedRecord[],
+  requests: readonly IdempotencyKeyedRequest[],
+  log: readonly RecordAtLogPosition[],
 ): Generator<string> {
   const sent = new Set(requests.flatMap(({ values }) => values));
-  const stored = new Map<string, PlacedRecord>();
+  const stored = new Map<string, RecordAtLogPosition>();
   for (const record of log) {
     if (!sent.has(record.value)) yield `H1: ${show(record)} was refused or never sent`;
     if (stored.has(record.value)) yield `H1: ${show(record)} is a duplicate`;
@@ -25,10 +29,10 @@ export function* checkIdempotencyKeys(
 
 /** Checks the leased reads of one HTTP consumer group against the log: no skips, no reordering, no shared leases. */
 export function* checkLeasedReads(
-  takes: readonly LeasedRead[],
-  log: readonly PlacedRecord[],
+  takes: readonly LeasedHttpRead[],
+  log: readonly RecordAtLogPosition[],
 ): Generator<string> {
-  const holders = new Map(log.map((record): [string, LeasedRead[]] => [show(record), []]));
+  const holders = new Map(log.map((record): [string, LeasedHttpRead[]] => [show(record), []]));
   for (const take of takes) {
     for (const [at, record] of take.records.entries()) {
       const others = holders.get(show(record));
@@ -41,11 +45,11 @@ export function* checkLeasedReads(
     }
   }
   /** For each partition, the HTTP reads that returned the previous record of its log. */
-  const previous = new Map<number, readonly LeasedRead[]>();
+  const previous = new Map<number, readonly LeasedHttpRead[]>();
   for (const record of log) {
     const its = holders.get(show(record)) ?? [];
     for (const [at, take] of its.entries()) {
-      const follows = (other: LeasedRead): boolean =>
+      const follows = (other: LeasedHttpRead): boolean =>
         other === take || other.commitSentMs < take.answeredMs;
       if (previous.get(record.partition)?.some(follows) === false)
         yield `H2: take ${take.id} has skipped the record before ${show(record)}`;
@@ -57,8 +61,8 @@ export function* checkLeasedReads(
 
 /** The records for which no client has sent a commit. */
 export function uncommittedRecords(
-  takes: readonly LeasedRead[],
-  log: readonly PlacedRecord[],
+  takes: readonly LeasedHttpRead[],
+  log: readonly RecordAtLogPosition[],
 ): string[] {
   const committing = takes.filter(({ commitSentMs }) => commitSentMs < Infinity);
   const done = new Set(committing.flatMap(({ records }) => records.map(show)));
@@ -67,9 +71,9 @@ export function uncommittedRecords(
 
 /** Checks that two HTTP reads of the same record did not both commit it, or both hold its lease at once. */
 function* checkRivals(
-  first: LeasedRead,
-  second: LeasedRead,
-  record: PlacedRecord,
+  first: LeasedHttpRead,
+  second: LeasedHttpRead,
+  record: RecordAtLogPosition,
 ): Generator<string> {
   const both = `the takes ${first.id} and ${second.id} of ${show(record)}`;
   if (first.commitConfirmedMs < second.askedMs) yield `H2: a commit came between ${both}`;
@@ -86,8 +90,8 @@ function* checkRivals(
 }
 
 /** Until when an HTTP reader is sure to hold its records exclusively: until its lease expires or it commits. */
-const leasedUntil = ({ askedMs, leaseMs, commitSentMs }: LeasedRead): number =>
+const leasedUntil = ({ askedMs, leaseMs, commitSentMs }: LeasedHttpRead): number =>
   Math.min(askedMs + leaseMs - DRIFT_MS, commitSentMs);
 
-const show = (record: PlacedRecord | undefined): string =>
+const show = (record: RecordAtLogPosition | undefined): string =>
   record === undefined ? 'nothing' : `"${record.value}" at ${record.partition}@${record.offset}`;

@@ -1,41 +1,41 @@
 /** Simulated clients of the HTTP API. Each request goes to a random broker, and some are sent twice at once. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
+import type { LeasedOffsetRanges } from '@relevo/node/peers/calls/stateless';
 import { JOBS_TOPIC, QUEUE_NAME, jobName } from '../queues/queue-context.ts';
 import type { QueueActor } from '../queues/queue-context.ts';
-import { outcomeOf, workOnJob } from '../queues/work.ts';
-import { pause } from '../workload-context.ts';
-import type { Actor } from '../workload-context.ts';
-import type { KeyedRequest, LeasedRead } from './http-history.ts';
+import { ackOutcomeOfCode, workOnJob } from '../queues/work.ts';
+import { sleepAsActor } from '../workload-context.ts';
+import type { SimulatedClientActor } from '../workload-context.ts';
+import type { IdempotencyKeyedRequest, LeasedHttpRead } from './http-history.ts';
 import { sendHttpRequest } from './simulated-door.ts';
 
 const RETRY_MS = 100;
 const WAITS_MS = [0, 300, 600];
 
-export interface Reading {
+export interface HttpConsumeTarget {
   readonly topic: string;
-  readonly takes: LeasedRead[];
+  readonly takes: LeasedHttpRead[];
   readonly coordinatorEpoch: () => number | undefined;
 }
 
 /** Sends HTTP requests with idempotency keys during the faults. Afterwards it retries each until it succeeds. */
 export async function sendWithIdempotencyKeys(
-  actor: Actor,
+  actor: SimulatedClientActor,
   topic: string,
-  requests: KeyedRequest[],
+  requests: IdempotencyKeyedRequest[],
 ): Promise<void> {
   const { stage, prng } = actor;
-  const attempt = async ({ key, values, answers }: KeyedRequest): Promise<boolean> => {
+  const attempt = async ({ key, values, answers }: IdempotencyKeyedRequest): Promise<boolean> => {
     const answer = await sendHttpRequest(actor, 'send', { topic, key, values });
     if (answer.code === 'NONE') answers.push(answer.output);
     else await backOff(actor, answer);
     return answer.code === 'NONE';
   };
-  const send = async (keyed: KeyedRequest): Promise<void> => {
+  const send = async (keyed: IdempotencyKeyedRequest): Promise<void> => {
     while (!(await attempt(keyed)));
   };
-  const reuse = async ({ key }: KeyedRequest): Promise<void> => {
+  const reuse = async ({ key }: IdempotencyKeyedRequest): Promise<void> => {
     const answer = await sendHttpRequest(actor, 'send', { topic, key, values: ['another body'] });
     if (answer.code === 'NONE') throw new Error(`H1: ${key} was accepted for other records`);
     if (answer.code !== 'INVALID_REQUEST') await backOff(actor, answer);
@@ -52,15 +52,15 @@ export async function sendWithIdempotencyKeys(
     running.push(
       earlier.answers.length > 0 && prng.chance(0.3) ? reuse(earlier) : attempt(earlier),
     );
-    await pause(actor, prng.exponential(200));
+    await sleepAsActor(actor, prng.exponential(200));
   }
   await Promise.all([...running, ...requests.map(send)]);
 }
 
 /** Consumes and commits records over HTTP. During faults, some commits are left out or sent too late. */
 export async function consumeOverHttp(
-  actor: Actor,
-  { topic, takes, coordinatorEpoch }: Reading,
+  actor: SimulatedClientActor,
+  { topic, takes, coordinatorEpoch }: HttpConsumeTarget,
 ): Promise<void> {
   const { stage, prng } = actor;
   for (;;) {
@@ -88,15 +88,19 @@ export async function consumeOverHttp(
       takes.push(take);
       if (stage.phase !== 'ending') {
         if (prng.chance(0.1)) continue;
-        await pause(actor, prng.pick([0, 20, prng.between(0.5, 2) * leaseMs]));
+        await sleepAsActor(actor, prng.pick([0, 20, prng.between(0.5, 2) * leaseMs]));
       }
       if (prng.chance(0.2)) void commit(actor, take, taken);
       await commit(actor, take, taken);
-    } else await pause(actor, RETRY_MS);
+    } else await sleepAsActor(actor, RETRY_MS);
   }
 }
 
-async function commit(actor: Actor, take: LeasedRead, taken: TakenRanges): Promise<void> {
+async function commit(
+  actor: SimulatedClientActor,
+  take: LeasedHttpRead,
+  taken: LeasedOffsetRanges,
+): Promise<void> {
   const { world } = actor.stage;
   take.commitSentMs = Math.min(take.commitSentMs, world.nowMs);
   for (;;) {
@@ -109,7 +113,7 @@ async function commit(actor: Actor, take: LeasedRead, taken: TakenRanges): Promi
 }
 
 /** Runs a queue worker that uses the HTTP API. The queue workload checks it like its other workers. */
-export async function workOverHttp(actor: QueueActor): Promise<void> {
+export async function runHttpQueueWorker(actor: QueueActor): Promise<void> {
   const { prng } = actor;
   for (;;) {
     const wanted = {
@@ -126,7 +130,7 @@ export async function workOverHttp(actor: QueueActor): Promise<void> {
         job: jobName(lock.partition, lock.offset),
         can: ['renew', 'details'],
         send: async (decision) =>
-          outcomeOf(
+          ackOutcomeOfCode(
             (await sendHttpRequest(actor, 'acknowledge', { group: QUEUE_NAME, lock, decision }))
               .code,
           ),
@@ -138,11 +142,11 @@ export async function workOverHttp(actor: QueueActor): Promise<void> {
 
 /** Pauses before a retry. Throws for a non-retriable error or a 404, which a valid request must never get. */
 function backOff(
-  actor: Actor,
+  actor: SimulatedClientActor,
   { code, message }: { readonly code: ErrorCode; readonly message: string },
 ): Promise<void> {
   const { retriable, status } = ERRORS[code];
   if (!retriable || status === 'NOT_FOUND')
     throw new Error(`http-refusal: ${actor.name} got ${code}: ${message}`);
-  return pause(actor, RETRY_MS);
+  return sleepAsActor(actor, RETRY_MS);
 }

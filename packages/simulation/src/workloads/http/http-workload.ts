@@ -2,14 +2,14 @@
 import { partitionName } from '@relevo/base/ids';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { committedRecords } from '../../checkers/logged.ts';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { bootActor, createWorkloadContext, untilDone } from '../workload-context.ts';
+import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
 import { checkIdempotencyKeys, checkLeasedReads, uncommittedRecords } from './check-http.ts';
 import { sendWithIdempotencyKeys, consumeOverHttp } from './http-clients.ts';
-import type { Reading } from './http-clients.ts';
-import type { KeyedRequest, PlacedRecord } from './http-history.ts';
+import type { HttpConsumeTarget } from './http-clients.ts';
+import type { IdempotencyKeyedRequest, RecordAtLogPosition } from './http-history.ts';
 
 const KEYED = 'payments';
 const LOOK_MS = 200;
@@ -28,7 +28,7 @@ export async function startHttpWorkload(
   const prng = world.prng.split('http');
   const stage = createWorkloadContext(world, brokers);
   await client.admin.createTopic({ topic: KEYED, partitions: prng.integer(1, 3) });
-  const requests: KeyedRequest[] = [];
+  const requests: IdempotencyKeyedRequest[] = [];
   let isSending = true;
   bootActor({ stage, prng, name: 'http-sender' }, async (actor) => {
     await sendWithIdempotencyKeys(actor, KEYED, requests);
@@ -36,7 +36,7 @@ export async function startHttpWorkload(
   });
   const coordinatorEpoch = (): number | undefined =>
     cluster.partitions(GROUPS_TOPIC)[0]?.leaderEpoch;
-  const readings = [KEYED, ...transactional].map((topic): Reading => ({
+  const readings = [KEYED, ...transactional].map((topic): HttpConsumeTarget => ({
     topic,
     takes: [],
     coordinatorEpoch,
@@ -62,13 +62,13 @@ export async function startHttpWorkload(
   }
   return async () => {
     stage.phase = 'ending';
-    await untilDone(stage, LOOK_MS, missing, check);
+    await pollUntilNothingMissing(stage, LOOK_MS, missing, check);
     failOnAnomalies(check());
     world.tally.acknowledged += requests.length;
   };
 }
 
-function committedIn(cluster: CheckedCluster, topic: string): PlacedRecord[] {
+function committedIn(cluster: InvariantCheckedCluster, topic: string): RecordAtLogPosition[] {
   const logs = cluster.logs();
   return cluster.partitions(topic).flatMap((_, partition) => {
     const log = logs.get(partitionName(topic, partition)) ?? [];

@@ -8,27 +8,27 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
-import type { StatelessServices } from '@relevo/http-server/stateless/create-stateless';
-import type { GroupTakeRequest } from '@relevo/http-server/stateless/http-group-consumer';
+import type { HttpConsumeServices } from '@relevo/http-server/stateless/create-stateless';
+import type { TakeGroupRecordsRequest } from '@relevo/http-server/stateless/http-group-consumer';
 import type { JobLock, JobTakeRequest } from '@relevo/http-server/stateless/http-queue-worker';
 import type { NodeComponent } from '@relevo/node/component';
-import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
+import type { LeasedOffsetRanges } from '@relevo/node/peers/calls/stateless';
 import type { BrokerParts } from '@relevo/server/node-types';
 import type { Caller } from '@relevo/services/core/caller';
 import type { WorkerDecision } from '../queues/queue-history.ts';
-import { textOf } from '../queues/queue-logs.ts';
-import { actionOf } from '../queues/relay-worker.ts';
-import type { Actor } from '../workload-context.ts';
-import type { PlacedRecord } from './http-history.ts';
+import { utf8TextOrEmpty } from '../queues/queue-logs.ts';
+import { acknowledgementActionOf } from '../queues/relay-worker.ts';
+import type { SimulatedClientActor } from '../workload-context.ts';
+import type { RecordAtLogPosition } from './http-history.ts';
 
 /** The input and output of each operation. */
 interface Operations {
-  send: [{ topic: string; key: string; values: readonly string[] }, PlacedRecord[]];
+  send: [{ topic: string; key: string; values: readonly string[] }, RecordAtLogPosition[]];
   take: [
-    Omit<GroupTakeRequest, 'signal' | 'reservation'>,
-    { records: PlacedRecord[]; taken: TakenRanges } | undefined,
+    Omit<TakeGroupRecordsRequest, 'signal' | 'reservation'>,
+    { records: RecordAtLogPosition[]; taken: LeasedOffsetRanges } | undefined,
   ];
-  commit: [TakenRanges, void];
+  commit: [LeasedOffsetRanges, void];
   takeJobs: [
     Omit<JobTakeRequest, 'signal' | 'reservation'>,
     { value: string; attempt: number; lock: JobLock }[],
@@ -50,7 +50,7 @@ export type HttpResult<Of extends Name> =
 
 const NO_ANSWER = { code: 'REQUEST_TIMED_OUT', message: 'there was no answer' } as const;
 
-export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): NodeComponent {
+export function simulatedHttpServer({ stateless, fetchBudget }: BrokerParts): NodeComponent {
   const served = route(method(), (request, stream, { principal, listener, address }) => {
     const caller = { principal, listener, address, clientId: '', protocol: 'http' };
     const ending = new AbortController();
@@ -66,7 +66,7 @@ export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): NodeComp
 
 /** Sends a simulated HTTP request to a random broker. During the faults, it sometimes disconnects early. */
 export async function sendHttpRequest<Of extends Name>(
-  { ports, prng, stage }: Actor,
+  { ports, prng, stage }: SimulatedClientActor,
   name: Of,
   input: Operations[Of][0],
 ): Promise<HttpResult<Of>> {
@@ -97,7 +97,7 @@ async function answerOf<Of extends Name>(
 }
 
 const handlersOf = (
-  { keyedSends, groupTakes, jobTakes }: StatelessServices,
+  { keyedSends, groupTakes, jobTakes }: HttpConsumeServices,
   caller: Caller,
   call: Pick<JobTakeRequest, 'signal' | 'reservation'>,
 ): Handlers => ({
@@ -117,7 +117,7 @@ const handlersOf = (
     const placed = records.map(({ partition, offset, value }) => ({
       partition,
       offset,
-      value: textOf(value),
+      value: utf8TextOrEmpty(value),
     }));
     return taken && { taken, records: placed };
   },
@@ -125,13 +125,13 @@ const handlersOf = (
   takeJobs: async (input) => {
     const jobs = await jobTakes.take(caller, { ...input, ...call });
     return jobs.map(({ record, attempt, lock }) => ({
-      value: textOf(record.value),
+      value: utf8TextOrEmpty(record.value),
       attempt,
       lock,
     }));
   },
   acknowledge: ({ group, lock, decision }) =>
-    jobTakes.acknowledge(caller, group, lock, actionOf(decision)),
+    jobTakes.acknowledge(caller, group, lock, acknowledgementActionOf(decision)),
 });
 
 const method = <Of extends Name>(): Method<Request<Of>, HttpResult<Of>, 'serverStream'> => ({

@@ -9,7 +9,7 @@ import { sleep } from '@relevo/base/sleep';
 import { MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
-import type { Account } from '../../checkers/revocations.ts';
+import type { SimulatedUserAccount } from '../../checkers/revocations.ts';
 import type { Prng } from '../../world/prng.ts';
 import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
 import type { KafkaApi, ClientSoftware } from './kafka-link.ts';
@@ -26,7 +26,7 @@ const TOPIC_NAMES_TO: ReadonlyMap<number, number> = new Map([
 const REFRESH_EVERY_MS = 100;
 
 /** The lowest and highest version that a client may use, by API key. */
-export type VersionLimits = ReadonlyMap<number, readonly [min: number, max: number]>;
+export type KafkaApiVersionLimits = ReadonlyMap<number, readonly [min: number, max: number]>;
 
 export interface KafkaClientOptions {
   readonly ports: Ports;
@@ -38,11 +38,11 @@ export interface KafkaClientOptions {
   /** The rack that the client names in its fetches (`client.rack`). Default: none. */
   readonly rack?: string;
   /** Logs in with PLAIN. Default: no login. */
-  readonly account?: Account | undefined;
+  readonly account?: SimulatedUserAccount | undefined;
   /** The request timeouts from which the client picks one at random. Default: 1, 5 or 30 s. */
   readonly requestTimeoutsMs?: readonly number[] | undefined;
   /** The ranges from which API versions are picked at random. Default: all that both sides know. */
-  readonly versions?: VersionLimits | undefined;
+  readonly versions?: KafkaApiVersionLimits | undefined;
   /** Called when a broker violates the protocol or one of its guarantees. */
   readonly onWrong: (error: unknown) => void;
 }

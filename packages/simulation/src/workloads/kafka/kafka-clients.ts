@@ -1,6 +1,6 @@
 /** Clients of the Kafka protocol in one simulated process. Each has connections of its own. */
 import type { Ports } from '@relevo/base/ports';
-import { hostOf } from '../../cluster/simulated-cluster.ts';
+import { simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
 import type { World } from '../../world/world.ts';
 import { KafkaClient } from './kafka-client.ts';
 import type { KafkaClientOptions } from './kafka-client.ts';
@@ -8,7 +8,9 @@ import type { KafkaClientOptions } from './kafka-client.ts';
 export const KAFKA_PORT = 9092;
 const HOST = 'kafka';
 /** The bootstrap addresses: brokers 0 to 2, which every cluster has. */
-const BOOTSTRAP: readonly string[] = [0, 1, 2].map((id) => `${hostOf(id)}:${KAFKA_PORT}`);
+const BOOTSTRAP: readonly string[] = [0, 1, 2].map(
+  (id) => `${simulatedBrokerHost(id)}:${KAFKA_PORT}`,
+);
 
 /** The settings with which brokers serve these clients. */
 export const KAFKA_SETTINGS: Readonly<Record<string, string>> = {
@@ -16,9 +18,9 @@ export const KAFKA_SETTINGS: Readonly<Record<string, string>> = {
 };
 
 /** The broker settings with which Kafka clients see one proxy broker instead of all. */
-export const proxySettings = (id: number): Readonly<Record<string, string>> => ({
+export const kafkaProxySettings = (id: number): Readonly<Record<string, string>> => ({
   ...KAFKA_SETTINGS,
-  'kafka.proxy': `${hostOf(id)}:${KAFKA_PORT}`,
+  'kafka.proxy': `${simulatedBrokerHost(id)}:${KAFKA_PORT}`,
 });
 
 export class KafkaClients {

@@ -9,8 +9,8 @@ import {
 } from '@relevo/kafka-protocol/gen/apis';
 import { Decoder } from '@relevo/kafka-protocol/wire';
 import type { MessageCodec } from '@relevo/kafka-protocol/wire';
-import type { Account } from '../../checkers/revocations.ts';
-import { currentObserver } from '../../world/observer.ts';
+import type { SimulatedUserAccount } from '../../checkers/revocations.ts';
+import { currentSimulationObserver } from '../../world/observer.ts';
 
 export interface KafkaApi<Request, Response> {
   readonly key: number;
@@ -41,7 +41,7 @@ export interface KafkaLinkOptions {
   /** The client software that this connection names in ApiVersions. Default: one that brokers do not know. */
   readonly software?: ClientSoftware | undefined;
   /** Logs in with PLAIN. Default: no login. */
-  readonly account?: Account | undefined;
+  readonly account?: SimulatedUserAccount | undefined;
   /** After this time without a response the connection is closed, as by Kafka's clients. */
   readonly requestTimeoutMs: number;
   /** Which of the versions that both sides know to use. */
@@ -122,7 +122,7 @@ export class KafkaLink {
     this.#end('closed');
   }
 
-  async #logIn({ username, password }: Account): Promise<void> {
+  async #logIn({ username, password }: SimulatedUserAccount): Promise<void> {
     const { address, requestTimeoutMs } = this.#options;
     await this.#call(SaslHandshakeApi, { mechanism: 'PLAIN' }, 1, requestTimeoutMs);
     const authBytes = Buffer.from(`\0${username}\0${password}`);
@@ -159,7 +159,7 @@ export class KafkaLink {
     if (version >= decoder.flexibleFrom && apiKey !== ApiVersionsApi.key) header.skipTagged();
     try {
       const body = decoder.decode(response.subarray(header.position), version);
-      currentObserver()?.received(body);
+      currentSimulationObserver()?.received(body);
       return body;
     } catch (error) {
       const what = `${address}: the response of API ${apiKey}, version ${version}, is malformed`;

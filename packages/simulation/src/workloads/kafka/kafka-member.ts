@@ -1,6 +1,6 @@
 /** A simulated process that runs one member of a consumer group, using the Kafka protocol. */
 import type { Ports } from '@relevo/base/ports';
-import type { GroupInstance, GroupMemberOptions } from '../group-member.ts';
+import type { SimulatedGroupMember, GroupMemberOptions } from '../group-member.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { SimulatedProcess } from '../../world/simulated-process.ts';
 import type { World } from '../../world/world.ts';
@@ -17,7 +17,7 @@ const HEARTBEAT_MS = 500;
 const MAX_WAIT_MS = 200;
 const BACKOFF_MS = 100;
 
-export class KafkaMember implements GroupInstance {
+export class KafkaMember implements SimulatedGroupMember {
   readonly name: string;
   /** The number of records abandoned halfway by a shutdown. This member always finishes its record first. */
   readonly left = 0;

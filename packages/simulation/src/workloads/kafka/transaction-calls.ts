@@ -18,7 +18,7 @@ import {
   txnOffsetCommitRequestPartition,
 } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { findCoordinator } from './find-coordinator.ts';
-import type { KafkaClient, VersionLimits } from './kafka-client.ts';
+import type { KafkaClient, KafkaApiVersionLimits } from './kafka-client.ts';
 import type { MemberIdentity } from './kafka-group.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
 
@@ -26,7 +26,7 @@ const FIND_COORDINATOR_KEY = 10;
 const PRODUCE_TIMEOUT_MS = 5_000;
 
 /** The versions of the requests tell a broker which `transaction.version` a client follows. */
-export const versionLimits = (version: 1 | 2): VersionLimits =>
+export const transactionApiVersionLimits = (version: 1 | 2): KafkaApiVersionLimits =>
   new Map<number, readonly [number, number]>([
     [FIND_COORDINATOR_KEY, [1, Infinity]],
     [InitProducerIdApi.key, [3, Infinity]],

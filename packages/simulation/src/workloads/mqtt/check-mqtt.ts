@@ -1,13 +1,13 @@
 /** Checks the messages that MQTT devices sent and received against the records in the topics. */
-import { filterCovers, parseSubscription } from '@relevo/domain/mqtt-names';
-import { splitOrigin } from './mqtt-history.ts';
+import { mqttFilterCovers, parseMqttSubscription } from '@relevo/domain/mqtt-names';
+import { splitMqttPayloadOrigin } from './mqtt-history.ts';
 import type {
-  Message,
+  SimulatedMqttMessage,
   MqttHistory,
-  SentMessage,
-  Session,
-  Subscription,
-  Will,
+  SentMqttMessage,
+  SimulatedMqttSession,
+  SimulatedMqttSubscription,
+  SimulatedMqttWill,
 } from './mqtt-history.ts';
 
 /** Reports violations of MQTT's safety rules. The log must have been read to its end. */
@@ -20,15 +20,15 @@ export function* mqttAnomalies(history: MqttHistory): Generator<string> {
 }
 
 /** Checks the order in each partition: a connection's messages, then its will, then the next connection's. */
-export function* outOfOrderWrites(
+export function* outOfOrderMqttWrites(
   partitions: Iterable<readonly string[]>,
-  wills: readonly Will[],
+  wills: readonly SimulatedMqttWill[],
 ): Generator<string> {
   for (const values of partitions) {
     const latest = new Map<string, { rank: number; value: string }>();
     for (const value of values) {
       const will = wills.find(({ payload }) => payload === value);
-      const { origin } = will ?? splitOrigin(value);
+      const { origin } = will ?? splitMqttPayloadOrigin(value);
       if (origin === undefined) continue;
       const rank = 2 * origin.connection + (will === undefined ? 0 : 1);
       const before = latest.get(origin.device);
@@ -40,7 +40,7 @@ export function* outOfOrderWrites(
 }
 
 /** Reports the deliveries and will messages that are due but have not happened yet. */
-export function* outstandingDeliveries({
+export function* outstandingMqttDeliveries({
   sent,
   sessions,
   wills,
@@ -92,7 +92,7 @@ function* checkLog({ sent, wills, log }: MqttHistory): Generator<string> {
 
 function* checkDeliveries(
   { sent, log }: MqttHistory,
-  { device, subscriptions, received }: Session,
+  { device, subscriptions, received }: SimulatedMqttSession,
 ): Generator<string> {
   for (const { name, payload, qos, retain } of received.filter((each) => each.payload !== '')) {
     const message = sent.find((each) => each.payload === payload);
@@ -106,7 +106,7 @@ function* checkDeliveries(
     // Whether this subscription allows the device to get the message. A message from before the
     // subscription is allowed only if it is retained or was published twice, or if the subscription
     // is shared.
-    const explains = (its: Subscription): boolean =>
+    const explains = (its: SimulatedMqttSubscription): boolean =>
       matches(its, name) &&
       qos === Math.min(its.qos, message.qos) &&
       message.sentMs < its.endedMs &&
@@ -118,7 +118,7 @@ function* checkDeliveries(
 
 function* checkOrder(
   { sent, log }: MqttHistory,
-  { device, subscriptions, received }: Session,
+  { device, subscriptions, received }: SimulatedMqttSession,
 ): Generator<string> {
   for (const [name, logged] of log) {
     const got = payloadsOf(received, name);
@@ -146,13 +146,13 @@ function firstOutOfOrder(got: readonly string[], logged: readonly string[]): str
   return got.find((payload) => (at = logged.indexOf(payload, at + 1)) < 0);
 }
 
-export const isAcknowledged = ({ acknowledgedMs }: SentMessage): boolean =>
+export const isAcknowledged = ({ acknowledgedMs }: SentMqttMessage): boolean =>
   acknowledgedMs < Infinity;
 const isRetained = (name: string): boolean => name.startsWith('state/');
-const isShared = ({ filter }: Subscription): boolean => filter.startsWith('$share/');
-const matches = ({ filter }: Subscription, name: string): boolean =>
-  filterCovers(parseSubscription(filter)?.filter ?? filter, name);
-const payloadsOf = (messages: readonly Message[], name: string): string[] =>
+const isShared = ({ filter }: SimulatedMqttSubscription): boolean => filter.startsWith('$share/');
+const matches = ({ filter }: SimulatedMqttSubscription, name: string): boolean =>
+  mqttFilterCovers(parseMqttSubscription(filter)?.filter ?? filter, name);
+const payloadsOf = (messages: readonly SimulatedMqttMessage[], name: string): string[] =>
   messages.filter((each) => each.name === name).map(({ payload }) => payload);
 const countOf = (payloads: readonly string[] | undefined, payload: string): number =>
   payloads?.filter((each) => each === payload).length ?? 0;

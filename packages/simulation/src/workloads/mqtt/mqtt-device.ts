@@ -1,15 +1,15 @@
 /** The client's side of an MQTT session (MQTT 5, sections 4.1 to 4.6). It reuses packet ids as early as possible. */
 import type { IConnackPacket, IConnectPacket, IPublishPacket, Packet, QoS } from 'mqtt-packet';
-import { pause } from '../workload-context.ts';
-import type { Actor } from '../workload-context.ts';
-import { splitOrigin, withOrigin } from './mqtt-history.ts';
+import { sleepAsActor } from '../workload-context.ts';
+import type { SimulatedClientActor } from '../workload-context.ts';
+import { splitMqttPayloadOrigin, withMqttPayloadOrigin } from './mqtt-history.ts';
 import type {
-  Message,
+  SimulatedMqttMessage,
   MqttContext,
-  MessageOrigin,
-  Session,
-  Subscription,
-  Will,
+  MqttPayloadOrigin,
+  SimulatedMqttSession,
+  SimulatedMqttSubscription,
+  SimulatedMqttWill,
 } from './mqtt-history.ts';
 import { MqttLink } from './mqtt-link.ts';
 
@@ -24,20 +24,20 @@ interface Request {
 }
 
 export class MqttDevice {
-  readonly actor: Actor<MqttContext>;
+  readonly actor: SimulatedClientActor<MqttContext>;
   readonly #isPersistent: boolean;
   readonly #version: 4 | 5;
   /** The unanswered requests by packet id, in the order in which they are sent again after a reconnect. */
   readonly #requests = new Map<number, Request>();
   /** The packet ids of deliveries with QoS 2 that wait for PUBREL. */
   readonly #unreleased = new Set<number>();
-  #session: Session | undefined;
+  #session: SimulatedMqttSession | undefined;
   /** The latest connection that a broker has accepted. */
   #link: MqttLink | undefined;
-  #will: Will | undefined;
-  #origin: MessageOrigin;
+  #will: SimulatedMqttWill | undefined;
+  #origin: MqttPayloadOrigin;
 
-  constructor(actor: Actor<MqttContext>, isPersistent: boolean) {
+  constructor(actor: SimulatedClientActor<MqttContext>, isPersistent: boolean) {
     this.actor = actor;
     this.#origin = { device: actor.name, connection: 0 };
     this.#isPersistent = isPersistent;
@@ -72,8 +72,8 @@ export class MqttDevice {
       const link: MqttLink = new MqttLink(this.actor, prng.pick(stage.brokers), connect, (packet) =>
         packet.cmd === 'connack' ? this.#answered(link, packet) : this.#handle(link, packet),
       );
-      while (link.isOpen && this.#link !== link) await pause(this.actor, LOOK_MS);
-      if (this.#link !== link) await pause(this.actor, prng.exponential(100));
+      while (link.isOpen && this.#link !== link) await sleepAsActor(this.actor, LOOK_MS);
+      if (this.#link !== link) await sleepAsActor(this.actor, prng.exponential(100));
     }
   }
 
@@ -83,7 +83,7 @@ export class MqttDevice {
     this.#link?.close(how);
   }
 
-  publish(message: Message): void {
+  publish(message: SimulatedMqttMessage): void {
     const { world, history } = this.actor.stage;
     const sent = { ...message, sentMs: world.nowMs, acknowledgedMs: Infinity };
     history.sent.push(sent);
@@ -117,7 +117,7 @@ export class MqttDevice {
     });
   }
 
-  #subscriptionOf(filter: string): Subscription | undefined {
+  #subscriptionOf(filter: string): SimulatedMqttSubscription | undefined {
     return this.#session?.subscriptions.find(
       (each) => each.filter === filter && each.endedMs === Infinity,
     );
@@ -145,7 +145,7 @@ export class MqttDevice {
   #send(packet: Packet): void {
     this.#link?.send(
       packet.cmd === 'publish'
-        ? { ...packet, payload: withOrigin(String(packet.payload), this.#origin) }
+        ? { ...packet, payload: withMqttPayloadOrigin(String(packet.payload), this.#origin) }
         : packet,
     );
   }
@@ -198,7 +198,7 @@ export class MqttDevice {
     if (qos < 2 || !this.#unreleased.has(messageId))
       this.#session?.received.push({
         name: topic,
-        payload: splitOrigin(String(payload)).payload,
+        payload: splitMqttPayloadOrigin(String(payload)).payload,
         qos,
         retain,
       });

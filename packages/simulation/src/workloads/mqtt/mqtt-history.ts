@@ -2,7 +2,7 @@
 import type { QoS } from 'mqtt-packet';
 import type { WorkloadContext } from '../workload-context.ts';
 
-export interface Message {
+export interface SimulatedMqttMessage {
   readonly name: string;
   /** Unique, or empty to delete a retained message. */
   readonly payload: string;
@@ -10,13 +10,13 @@ export interface Message {
   readonly retain: boolean;
 }
 
-export interface SentMessage extends Message {
+export interface SentMqttMessage extends SimulatedMqttMessage {
   readonly sentMs: number;
   /** When the PUBACK or PUBREC for this message arrived. */
   acknowledgedMs: number;
 }
 
-export interface Subscription {
+export interface SimulatedMqttSubscription {
   readonly filter: string;
   readonly qos: QoS;
   readonly askedMs: number;
@@ -25,26 +25,31 @@ export interface Subscription {
   endedMs: number;
 }
 
-export interface Session {
+export interface SimulatedMqttSession {
   readonly device: string;
   /** The session's subscriptions. Their topic filters do not overlap. */
-  readonly subscriptions: Subscription[];
+  readonly subscriptions: SimulatedMqttSubscription[];
   /** The messages that the device received, without the QoS 2 retransmissions that it discards. */
-  readonly received: Message[];
+  readonly received: SimulatedMqttMessage[];
   isOver: boolean;
 }
 
-export interface MessageOrigin {
+export interface MqttPayloadOrigin {
   readonly device: string;
   /** The serial number of the connection among those of this device that a broker has accepted. */
   readonly connection: number;
 }
 
 /** Appends the sender's device and connection number to a payload, to tell a resent copy from the original. */
-export const withOrigin = (payload: string, { device, connection }: MessageOrigin): string =>
-  payload === '' ? '' : `${payload}@${device}@${connection}`;
+export const withMqttPayloadOrigin = (
+  payload: string,
+  { device, connection }: MqttPayloadOrigin,
+): string => (payload === '' ? '' : `${payload}@${device}@${connection}`);
 
-export function splitOrigin(text: string): { payload: string; origin: MessageOrigin | undefined } {
+export function splitMqttPayloadOrigin(text: string): {
+  payload: string;
+  origin: MqttPayloadOrigin | undefined;
+} {
   const [payload = '', device, connection] = text.split('@');
   return {
     payload,
@@ -52,18 +57,18 @@ export function splitOrigin(text: string): { payload: string; origin: MessageOri
   };
 }
 
-export interface Will {
+export interface SimulatedMqttWill {
   readonly payload: string;
   /** Whether the broker may, must or must not publish this will message. */
   outcome: 'possible' | 'due' | 'forbidden';
   /** The connection whose CONNECT set this will. Undefined if the device never got a CONNACK for it. */
-  origin?: MessageOrigin;
+  origin?: MqttPayloadOrigin;
 }
 
 export interface MqttHistory {
-  readonly sent: SentMessage[];
-  readonly sessions: Session[];
-  readonly wills: Will[];
+  readonly sent: SentMqttMessage[];
+  readonly sessions: SimulatedMqttSession[];
+  readonly wills: SimulatedMqttWill[];
   /** The payloads that are stored in the log, in order, by MQTT topic. */
   readonly log: Map<string, string[]>;
 }

@@ -3,15 +3,15 @@ import { Buffer } from 'node:buffer';
 import type { Socket, SocketEvents } from '@relevo/base/ports';
 import { generate, parser } from 'mqtt-packet';
 import type { IConnectPacket, Packet } from 'mqtt-packet';
-import { pause } from '../workload-context.ts';
-import type { Actor } from '../workload-context.ts';
+import { sleepAsActor } from '../workload-context.ts';
+import type { SimulatedClientActor } from '../workload-context.ts';
 
 const KEEP_ALIVE_SECONDS = 1;
 const PING_MS = 700;
 
 export class MqttLink {
   isOpen = true;
-  readonly #actor: Actor;
+  readonly #actor: SimulatedClientActor;
   readonly #connect: IConnectPacket;
   readonly #handle: (packet: Packet) => void;
   /** The mean time that the device needs for a packet. */
@@ -23,7 +23,7 @@ export class MqttLink {
   #silentPings = 0;
 
   constructor(
-    actor: Actor,
+    actor: SimulatedClientActor,
     address: string,
     connect: IConnectPacket,
     handle: (packet: Packet) => void,
@@ -76,7 +76,7 @@ export class MqttLink {
     const silentPingsMax = prng.pick([1, 1, 4]);
     this.send(this.#connect);
     while (this.isOpen) {
-      await pause(this.#actor, PING_MS);
+      await sleepAsActor(this.#actor, PING_MS);
       if (this.#silentPings++ < silentPingsMax) this.send({ cmd: 'pingreq' });
       else this.close(prng.pick(['abruptly', 'silently']));
     }
@@ -94,7 +94,7 @@ export class MqttLink {
     }
     this.#work = this.#work.then(async () => {
       if (this.isOpen && this.#workMs > 0 && stage.phase !== 'ending')
-        await pause(this.#actor, prng.exponential(this.#workMs));
+        await sleepAsActor(this.#actor, prng.exponential(this.#workMs));
       if (!this.isOpen) return;
       this.#note('gets', packet);
       this.#handle(packet);

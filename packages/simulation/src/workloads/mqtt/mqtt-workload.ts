@@ -1,20 +1,26 @@
 /** MQTT devices, and a producer and a consumer of the SDK on the same topics. */
 import { partitionName } from '@relevo/base/ids';
 import { failOnAnomalies } from '../../cluster/run.ts';
-import { LIVENESS_TIMEOUT_MS, hostOf } from '../../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
 import type { World } from '../../world/world.ts';
 import { repeatUntilStopped } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { bootActor, createWorkloadContext, untilDone } from '../workload-context.ts';
+import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
 import {
   mqttAnomalies,
   isAcknowledged,
-  outOfOrderWrites,
-  outstandingDeliveries,
+  outOfOrderMqttWrites,
+  outstandingMqttDeliveries,
 } from './check-mqtt.ts';
-import { splitOrigin } from './mqtt-history.ts';
-import type { MqttHistory, MqttContext, SentMessage } from './mqtt-history.ts';
-import { beaconRole, dashboardRole, sensorRole, subscriberRole, workerRole } from './roles.ts';
+import { splitMqttPayloadOrigin } from './mqtt-history.ts';
+import type { MqttHistory, MqttContext, SentMqttMessage } from './mqtt-history.ts';
+import {
+  runMqttConnectOnceDevice,
+  runMqttRetainedReader,
+  runMqttSensor,
+  runMqttSubscriber,
+  runMqttWorker,
+} from './roles.ts';
 
 const PORT = 1883;
 const TOPICS = ['mqtt', 'plant'];
@@ -24,7 +30,7 @@ export const MQTT_SETTINGS: Readonly<Record<string, string>> = {
 };
 const LOOK_MS = 200;
 
-export const mqttAddressOf = (id: number): string => `${hostOf(id)}:${PORT}`;
+export const mqttAddressOf = (id: number): string => `${simulatedBrokerHost(id)}:${PORT}`;
 
 export const mqttContext = (world: World, brokers: readonly number[]): MqttContext => ({
   ...createWorkloadContext(world, brokers.map(mqttAddressOf)),
@@ -43,11 +49,11 @@ export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Prom
     await client.admin.createTopic({ topic, partitions: prng.integer(1, 2), config });
 
   const roles = {
-    sensor: sensorRole,
-    subscriber: subscriberRole,
-    dashboard: dashboardRole,
-    beacon: beaconRole,
-    ...(prng.chance(0.4) && { worker: workerRole }),
+    sensor: runMqttSensor,
+    subscriber: runMqttSubscriber,
+    dashboard: runMqttRetainedReader,
+    beacon: runMqttConnectOnceDevice,
+    ...(prng.chance(0.4) && { worker: runMqttWorker }),
   };
   const busy = new Set<string>();
   for (const [kind, role] of Object.entries(roles)) {
@@ -69,11 +75,11 @@ export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Prom
     const missing = (): string[] => [
       ...[...busy].map((name) => `${name} is not served`),
       ...unread.flatMap((partitions) => partitions()),
-      ...outstandingDeliveries(history),
+      ...outstandingMqttDeliveries(history),
     ];
-    await untilDone(stage, LOOK_MS, missing, () => mqttAnomalies(history));
+    await pollUntilNothingMissing(stage, LOOK_MS, missing, () => mqttAnomalies(history));
     failOnAnomalies(mqttAnomalies(history));
-    failOnAnomalies(outOfOrderWrites(values.values(), history.wills));
+    failOnAnomalies(outOfOrderMqttWrites(values.values(), history.wills));
     for (const name of devices) await world.process(name).kill({ unsynced: 'keep' });
     world.tally.acknowledged += history.sent.filter(isAcknowledged).length;
     for (const { outcome } of history.wills) world.count(`checked: MQTT wills, ${outcome}`);
@@ -86,7 +92,7 @@ function produce({ world, client }: ClusterFixture, { sent }: MqttHistory): () =
   const producer = client.producer({ deliveryTimeoutMs: 2 * LIVENESS_TIMEOUT_MS });
   return repeatUntilStopped(async () => {
     const [name, payload] = [`data/sdk/${sent.length % 2}`, `m${sent.length}`];
-    const message: SentMessage = {
+    const message: SentMqttMessage = {
       name,
       payload,
       qos: 1,
@@ -115,7 +121,7 @@ function follow(
       from: 'earliest',
     })) {
       const [name, text] = [partitionName(topic, partition), String(value ?? '')];
-      log.set(String(key), [...(log.get(String(key)) ?? []), splitOrigin(text).payload]);
+      log.set(String(key), [...(log.get(String(key)) ?? []), splitMqttPayloadOrigin(text).payload]);
       values.set(name, [...(values.get(name) ?? []), text]);
       ends[partition] = offset + 1;
     }

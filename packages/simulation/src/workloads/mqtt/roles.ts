@@ -4,19 +4,22 @@
  * done: the faults are over, and all its requests are answered.
  */
 import type { QoS } from 'mqtt-packet';
-import { pause } from '../workload-context.ts';
-import type { Actor } from '../workload-context.ts';
+import { sleepAsActor } from '../workload-context.ts';
+import type { SimulatedClientActor } from '../workload-context.ts';
 import { MqttDevice } from './mqtt-device.ts';
 import type { MqttContext } from './mqtt-history.ts';
 
-export type DeviceRole = (actor: Actor<MqttContext>, rest: () => void) => Promise<void>;
+export type MqttDeviceBehavior = (
+  actor: SimulatedClientActor<MqttContext>,
+  rest: () => void,
+) => Promise<void>;
 
 const UNANSWERED_MAX = 5;
 const STEP_MS = 100;
 /** After this many messages the devices publish less often, to keep long runs cheap to simulate. */
 const BUSY_MESSAGES = 150;
 
-export const sensorRole: DeviceRole = async (actor, rest) => {
+export const runMqttSensor: MqttDeviceBehavior = async (actor, rest) => {
   const { name, prng, stage } = actor;
   const device = new MqttDevice(actor, prng.chance(0.8));
   const levels = prng.pick<QoS[]>([[1], [2], [0, 1, 2], [1, 2]]);
@@ -41,7 +44,7 @@ export const sensorRole: DeviceRole = async (actor, rest) => {
 };
 
 /** A device that keeps one subscription, and repeatedly adds and removes a second one. */
-export const subscriberRole: DeviceRole = async (actor, rest) => {
+export const runMqttSubscriber: MqttDeviceBehavior = async (actor, rest) => {
   const { prng } = actor;
   const device = new MqttDevice(actor, true);
   const [first, second] = [prng.pick<QoS>([1, 2, 2]), prng.pick<QoS>([0, 1, 2])];
@@ -57,7 +60,7 @@ export const subscriberRole: DeviceRole = async (actor, rest) => {
   await stay(device, rest);
 };
 
-export const workerRole: DeviceRole = async (actor, rest) => {
+export const runMqttWorker: MqttDeviceBehavior = async (actor, rest) => {
   const device = new MqttDevice(actor, true);
   await device.connect({ hasWill: false });
   device.subscribe('$share/workers/data/+/1', 1);
@@ -66,7 +69,7 @@ export const workerRole: DeviceRole = async (actor, rest) => {
 };
 
 /** A device that keeps reconnecting with a clean session to read the retained messages, also after the faults. */
-export const dashboardRole: DeviceRole = async (actor, rest) => {
+export const runMqttRetainedReader: MqttDeviceBehavior = async (actor, rest) => {
   const device = new MqttDevice(actor, false);
   const onConnect = (): void => device.subscribe('state/#', actor.prng.pick([1, 2]));
   await roam(device, { onConnect });
@@ -75,10 +78,10 @@ export const dashboardRole: DeviceRole = async (actor, rest) => {
 };
 
 /** A device that connects only once. If its broker dies, the cluster must send its will without a reconnect. */
-export const beaconRole: DeviceRole = async (actor, rest) => {
+export const runMqttConnectOnceDevice: MqttDeviceBehavior = async (actor, rest) => {
   const device = new MqttDevice(actor, actor.prng.chance(0.5));
   await device.connect({ hasWill: true });
-  while (actor.stage.phase !== 'ending') await pause(actor, STEP_MS);
+  while (actor.stage.phase !== 'ending') await sleepAsActor(actor, STEP_MS);
   device.leave('abruptly');
   rest();
 };
@@ -102,13 +105,13 @@ async function roam(
     else if (stage.phase !== 'ending') {
       onStep?.();
       if (prng.chance(leaveChance)) {
-        await pause(actor, prng.exponential(10));
+        await sleepAsActor(actor, prng.exponential(10));
         device.leave(prng.pick(['politely', 'abruptly', 'silently']));
-        await pause(actor, prng.pick([0, 0, 100, 1_000]));
+        await sleepAsActor(actor, prng.pick([0, 0, 100, 1_000]));
         continue;
       }
     }
-    await pause(
+    await sleepAsActor(
       actor,
       prng.between(0, 2 * STEP_MS) * (stage.history.sent.length < BUSY_MESSAGES ? 1 : 4),
     );
@@ -120,6 +123,6 @@ async function stay(device: MqttDevice, rest: () => void, onConnect?: () => void
   for (;;) {
     if (!device.isConnected) await device.connect({ hasWill: false }).then(onConnect);
     if (device.unanswered === 0) rest();
-    await pause(device.actor, STEP_MS);
+    await sleepAsActor(device.actor, STEP_MS);
   }
 }

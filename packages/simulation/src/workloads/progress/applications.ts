@@ -15,11 +15,17 @@ import { WALL_EPOCH_MS } from '../../world/simulated-process.ts';
 import { ApplicationProcess } from './service.ts';
 import type { HandledItem, ApplicationProcessDeps } from './service.ts';
 
-export const PARTITIONS = { events: 2, jobs: 1, mails: 1, audit: 1, copies: 1 } as const;
-type Topic = keyof typeof PARTITIONS;
+export const PROGRESS_TOPIC_PARTITIONS = {
+  events: 2,
+  jobs: 1,
+  mails: 1,
+  audit: 1,
+  copies: 1,
+} as const;
+type Topic = keyof typeof PROGRESS_TOPIC_PARTITIONS;
 
-export const READERS = ['reader', 'group', 'processor', 'workers', 'mailer'] as const;
-export type ReaderName = (typeof READERS)[number];
+export const PROGRESS_READER_NAMES = ['reader', 'group', 'processor', 'workers', 'mailer'] as const;
+export type ReaderName = (typeof PROGRESS_READER_NAMES)[number];
 
 const INPUTS = {
   reader: 'events',
@@ -36,7 +42,7 @@ const RETRY = { attempts: 1_000, initialMs: 300, maxMs: 1_000 };
 /** The jobs of a worker that is cut off come again when their locks expire, which must be within a fault. */
 const LOCK_MS = 9_000;
 
-export interface ApplicationOptions {
+export interface ProgressTestAppOptions {
   readonly readers: readonly ReaderName[];
   /** The topic to which the processor writes. */
   readonly output: Topic;
@@ -46,7 +52,7 @@ export interface ApplicationOptions {
 
 type Outgoing = ProducerRecord<string, string> & { readonly topic: Topic };
 
-export class Applications {
+export class ProgressTestApps {
   readonly readers: readonly ReaderName[];
   readonly writer: ApplicationProcess;
   /** Whether the writer sends a record to each topic every `WRITE_EVERY_MS`. */
@@ -54,12 +60,12 @@ export class Applications {
   /** The consumer of the application `reader`. */
   consumer: Pick<Consumer, 'pause' | 'resume'> | undefined;
   readonly #deps: ApplicationProcessDeps;
-  readonly #options: ApplicationOptions;
+  readonly #options: ProgressTestAppOptions;
   readonly #services = new Map<string, readonly ApplicationProcess[]>();
   #producerOf: ((topic: Topic) => Producer<string, string>) | undefined;
   #sends = 0;
 
-  constructor(deps: ApplicationProcessDeps, options: ApplicationOptions) {
+  constructor(deps: ApplicationProcessDeps, options: ProgressTestAppOptions) {
     this.#deps = deps;
     this.#options = options;
     this.readers = options.readers;
@@ -109,7 +115,7 @@ export class Applications {
   /** Lets the writer send a record. Once it is written, and `delayMs` is over, it is due for its readers. */
   send(record: Outgoing, delayMs = 0): void {
     const { world, prng, progress } = this.#deps;
-    const { topic, partition = prng.integer(0, PARTITIONS[topic] - 1), id } = record;
+    const { topic, partition = prng.integer(0, PROGRESS_TOPIC_PARTITIONS[topic] - 1), id } = record;
     const lane = this.#lane(id === undefined ? 'writer' : 'writer of ids', topic, partition);
     const number = this.#sends++;
     const delay = delayMs > 0 && { deliverAt: Math.round(WALL_EPOCH_MS + world.nowMs + delayMs) };
@@ -205,7 +211,7 @@ export class Applications {
   }
 
   #addLanes(application: string, hosts: readonly string[], topic: Topic, output?: Topic): void {
-    for (let partition = 0; partition < PARTITIONS[topic]; partition++)
+    for (let partition = 0; partition < PROGRESS_TOPIC_PARTITIONS[topic]; partition++)
       this.#deps.progress.addPartitionProgress({ application, hosts, topic, partition, output });
   }
 

@@ -1,10 +1,10 @@
 /** Faults of the applications in the scenario `progress`, and states of theirs that only look like faults. */
 import { defined } from '@relevo/base/assert';
 import { deferred } from '@relevo/client/internal';
-import { assertInRun } from '../../cluster/run.ts';
-import { beginLateTimers } from '../../faults/late-timers.ts';
+import { assertInSimulation } from '../../cluster/run.ts';
+import { beginEventLoopStalls } from '../../faults/late-timers.ts';
 import { FAULT_DURATION_MS, partitionProgressOf } from './episode.ts';
-import type { FaultEpisode, EpisodeContext } from './episode.ts';
+import type { FaultEpisode, FaultEpisodeContext } from './episode.ts';
 import type { HandledItem, ApplicationProcess } from './service.ts';
 
 /** `health()` reports a handler after 30 s, and looks at the handlers every 2 s. */
@@ -19,7 +19,7 @@ interface Hang {
 
 /** Makes the next handler that one of these processes calls hang, until `end` or its signal. Resolves when it hangs. */
 export async function hangNextHandler(
-  { world, progress }: EpisodeContext,
+  { world, progress }: FaultEpisodeContext,
   services: readonly ApplicationProcess[],
 ): Promise<Hang> {
   const hanging = deferred<Hang>();
@@ -55,7 +55,7 @@ export async function hangNextHandler(
   return world.within('a handler is called', FAULT_DURATION_MS, hanging.promise);
 }
 
-export const hangingHandlers: FaultEpisode = async (setting) => {
+export const hangingHandlersEpisode: FaultEpisode = async (setting) => {
   const { world, prng, applications } = setting;
   const names = applications.readers.filter((_, at) => at === 0 || prng.chance(0.6));
   const hangs = await Promise.all(
@@ -66,7 +66,12 @@ export const hangingHandlers: FaultEpisode = async (setting) => {
 };
 
 /** All handlers of some applications throw, as if their database were down. */
-export const failingHandlers: FaultEpisode = async ({ world, prng, progress, applications }) => {
+export const failingHandlersEpisode: FaultEpisode = async ({
+  world,
+  prng,
+  progress,
+  applications,
+}) => {
   const names = applications.readers.filter((name) => name !== 'reader' && prng.chance(0.7));
   const ends = names.map((name) => {
     const failed = new Set<string>();
@@ -89,13 +94,13 @@ export const failingHandlers: FaultEpisode = async ({ world, prng, progress, app
 };
 
 function blockInSteps(
-  { world, prng, progress, keys }: EpisodeContext,
+  { world, prng, progress, keys }: FaultEpisodeContext,
   service: ApplicationProcess,
 ): () => void {
   const stepMs = prng.pick(STEPS_MS);
   const what = `${service.host} computes in steps of ${stepMs} ms`;
   const ends = [
-    beginLateTimers(world, service.host, service.timers, stepMs),
+    beginEventLoopStalls(world, service.host, service.timers, stepMs),
     progress.begin({ what, touches: partitionProgressOf(service) }),
   ];
   keys.blockMs.set(service.host, stepMs);
@@ -103,7 +108,7 @@ function blockInSteps(
 }
 
 function cutOff(
-  { world, cluster, progress, keys }: EpisodeContext,
+  { world, cluster, progress, keys }: FaultEpisodeContext,
   service: ApplicationProcess,
 ): () => void {
   const { host } = service;
@@ -123,7 +128,7 @@ function cutOff(
 }
 
 /** Processes compute in long steps, and a worker keeps its job through that. Then they are cut off too. */
-export const lateTimers: FaultEpisode = async (setting) => {
+export const blockedEventLoopEpisode: FaultEpisode = async (setting) => {
   const { world, prng, applications } = setting;
   const hang = await hangNextHandler(setting, applications.servicesOf('workers'));
   const others = applications.services.filter(({ host }) => !host.startsWith('workers'));
@@ -131,7 +136,7 @@ export const lateTimers: FaultEpisode = async (setting) => {
   const ends = victims.map((service) => blockInSteps(setting, service));
   await world.sleep(prng.pick([2_000, FAULT_DURATION_MS - 2_000]) + prng.between(0, 2_000));
   const reason = String(hang.signal?.reason);
-  assertInRun(
+  assertInSimulation(
     hang.signal?.aborted === false,
     `C5 lost-job: ${hang.service.host} is only slow: ${reason}`,
   );
@@ -141,7 +146,7 @@ export const lateTimers: FaultEpisode = async (setting) => {
 };
 
 /** One process is cut off from all brokers, and another is killed and started. A worker may hold a job meanwhile. */
-export const lostClients: FaultEpisode = async (setting) => {
+export const lostClientsEpisode: FaultEpisode = async (setting) => {
   const { world, prng, applications } = setting;
   const workers = applications.servicesOf('workers');
   const hang = workers.length > 0 ? await hangNextHandler(setting, workers) : undefined;
@@ -156,7 +161,7 @@ export const lostClients: FaultEpisode = async (setting) => {
 
 /** Kills a process and starts it again. */
 export async function restartProcess(
-  { world, prng, progress, applications }: EpisodeContext,
+  { world, prng, progress, applications }: FaultEpisodeContext,
   service: ApplicationProcess,
 ): Promise<void> {
   const { host } = service;
@@ -174,7 +179,7 @@ export async function restartProcess(
 }
 
 /** No fault: readers are idle or paused, a job is delayed, and then a backlog shrinks slowly. */
-export const noFault: FaultEpisode = async ({ world, prng, progress, applications }) => {
+export const noFaultEpisode: FaultEpisode = async ({ world, prng, progress, applications }) => {
   const consumer = defined(applications.consumer, 'the reader runs');
   const resume = progress.begin({
     what: 'the reader is paused',

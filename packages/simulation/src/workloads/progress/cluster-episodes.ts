@@ -1,9 +1,9 @@
 /** Faults of the cluster in the scenario `progress`. */
 import { beginOutage } from '../../faults/outages.ts';
-import { PARTITIONS } from './applications.ts';
+import { PROGRESS_TOPIC_PARTITIONS } from './applications.ts';
 import { hangNextHandler, restartProcess } from './client-episodes.ts';
 import { FAULT_DURATION_MS } from './episode.ts';
-import type { FaultEpisode, EpisodeContext } from './episode.ts';
+import type { FaultEpisode, FaultEpisodeContext } from './episode.ts';
 import type { ApplicationProcess } from './service.ts';
 
 /** The node that is only a controller, in the runs that have one. */
@@ -15,7 +15,7 @@ const STEERS_MS = 2_500;
 const FLOOD_RECORDS = 40;
 
 /** Registers that a broker is gone. Others take over, but the topic `audit` cannot do without it. */
-function brokerIsGone({ progress }: EpisodeContext, what: string): () => void {
+function brokerIsGone({ progress }: FaultEpisodeContext, what: string): () => void {
   progress.noteTransientProblem({ what });
   const end = progress.begin({
     what: 'audit is below min.insync.replicas',
@@ -29,7 +29,10 @@ function brokerIsGone({ progress }: EpisodeContext, what: string): () => void {
 }
 
 /** Restarts a process while it reaches only the third broker, so that it watches the metadata there if it may. */
-async function steerWatch(setting: EpisodeContext, service: ApplicationProcess): Promise<void> {
+async function steerWatch(
+  setting: FaultEpisodeContext,
+  service: ApplicationProcess,
+): Promise<void> {
   const { world, cluster, leader, successor } = setting;
   const mend = world.cut(service.host, [cluster.hostOf(leader), cluster.hostOf(successor)]);
   const restarted = restartProcess(setting, service);
@@ -42,7 +45,7 @@ async function steerWatch(setting: EpisodeContext, service: ApplicationProcess):
  * The third broker is cut off from its peers but not from clients, and some clients begin to watch
  * it. Then the leaders move by plan between the other two. `holdsJob`: a worker runs a job meanwhile.
  */
-export const staleWatches =
+export const staleMetadataWatchEpisode =
   ({ holdsJob }: { readonly holdsJob: boolean }): FaultEpisode =>
   async (setting) => {
     const { world, prng, cluster, client, progress, applications } = setting;
@@ -64,7 +67,7 @@ export const staleWatches =
     await world.sleep(prng.between(1_000, 4_000));
 
     const replicas = [successor, leader, third];
-    const partitions = Object.entries(PARTITIONS).flatMap(([topic, length]) =>
+    const partitions = Object.entries(PROGRESS_TOPIC_PARTITIONS).flatMap(([topic, length]) =>
       Array.from({ length }, (_, partition) => ({ topic, partition, replicas })),
     );
     const endMove = progress.begin({ what: 'the leaders move by plan' });
@@ -78,7 +81,7 @@ export const staleWatches =
   };
 
 /** A broker is lost, and the writer sends more than its buffer holds to the topic that needs all replicas. */
-export const fullBuffer: FaultEpisode = async (setting) => {
+export const fullProducerBufferEpisode: FaultEpisode = async (setting) => {
   const { world, prng, cluster, applications, bufferBytes } = setting;
   const id = prng.pick(cluster.ids);
   const kind = prng.pick(['kill', 'stop', 'silentPowerCut'] as const);
@@ -96,7 +99,12 @@ export const fullBuffer: FaultEpisode = async (setting) => {
 };
 
 /** The only controller is killed. Queues, transactions and records with an id wait for it, and all else goes on. */
-export const noController: FaultEpisode = async ({ world, cluster, progress, applications }) => {
+export const lostControllerEpisode: FaultEpisode = async ({
+  world,
+  cluster,
+  progress,
+  applications,
+}) => {
   const waiting = ['workers', 'mailer', 'processor', 'writer of ids'];
   progress.noteTransientProblem({ what: 'the leases end' });
   const ends = [
@@ -114,7 +122,7 @@ export const noController: FaultEpisode = async ({ world, cluster, progress, app
 };
 
 /** One broker is lost, which only `audit` may notice, or two are, which stops everything. */
-export const lostBrokers: FaultEpisode = async (setting) => {
+export const lostBrokersEpisode: FaultEpisode = async (setting) => {
   const { world, prng, cluster, progress } = setting;
   const first = prng.pick(cluster.ids);
   const ids = prng.chance(0.5) ? [first] : cluster.ids.filter((id) => id !== first);
@@ -131,7 +139,7 @@ export const lostBrokers: FaultEpisode = async (setting) => {
 };
 
 /** Each broker is stopped and started in turn. No client may report anything. */
-export const rollingRestart: FaultEpisode = async ({ world, prng, cluster, progress }) => {
+export const rollingRestartEpisode: FaultEpisode = async ({ world, prng, cluster, progress }) => {
   const end = progress.begin({ what: 'a rolling restart' });
   for (const id of cluster.ids) {
     const boot = await beginOutage(cluster, id, 'stop');

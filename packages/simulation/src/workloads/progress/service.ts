@@ -3,8 +3,8 @@ import { defined } from '@relevo/base/assert';
 import type { Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo } from '@relevo/client';
-import type { KeyExclusionChecker } from '../../checkers/key-exclusion-checker.ts';
-import type { ProgressChecker } from '../../checkers/progress-checker.ts';
+import type { KeyMutualExclusionChecker } from '../../checkers/key-exclusion-checker.ts';
+import type { ClientProgressChecker } from '../../checkers/progress-checker.ts';
 import type { Prng } from '../../world/prng.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import type { World } from '../../world/world.ts';
@@ -17,8 +17,8 @@ export interface ApplicationProcessDeps {
   readonly world: World;
   readonly prng: Prng;
   readonly brokers: readonly string[];
-  readonly progress: ProgressChecker;
-  readonly keys: KeyExclusionChecker;
+  readonly progress: ClientProgressChecker;
+  readonly keys: KeyMutualExclusionChecker;
 }
 
 /** A record or job that a handler has got. */

@@ -1,21 +1,27 @@
 /** Checks each job delivery against earlier acknowledgements, attempt limits, delays, transactions and key order. */
 import {
   describeJobEvent,
-  effectiveEvents,
-  isFinal,
+  unrefusedJobEvents,
+  isFinalJobAction,
   offsetOf,
-  partitionOf,
-  workerOf,
+  partitionOfJobName,
+  workerOfLockHolder,
 } from './queue-history.ts';
-import type { Delivery, QueueEvidence, JobEvent, LoggedJob, QueueRules } from './queue-history.ts';
+import type {
+  JobDeliveryEvent,
+  QueueCheckerInput,
+  JobEvent,
+  LoggedJob,
+  QueueRules,
+} from './queue-history.ts';
 
 /** How far a broker's wall clock can be from the world's time. */
 const SKEW_MS = 51;
 
-export function* checkDeliveries(evidence: QueueEvidence): Generator<string> {
+export function* checkJobDeliveries(evidence: QueueCheckerInput): Generator<string> {
   const { jobs, rules } = evidence;
   const earlier = new Map<string, JobEvent[]>();
-  for (const event of effectiveEvents(evidence)) {
+  for (const event of unrefusedJobEvents(evidence)) {
     const before = earlier.get(event.job) ?? [];
     earlier.set(event.job, [...before, event]);
     if (event.action !== 'deliver') continue;
@@ -34,21 +40,21 @@ export function* checkDeliveries(evidence: QueueEvidence): Generator<string> {
 }
 
 /** Checks that a claim continues the job's latest delivery, and that no confirmed acknowledgement has ended that. */
-function* checkClaim(claim: Delivery, before: readonly JobEvent[]): Generator<string> {
+function* checkClaim(claim: JobDeliveryEvent, before: readonly JobEvent[]): Generator<string> {
   const last = before.findLast(
     (event) =>
       event.action === 'deliver' || (event.action !== 'renew' && event.outcome === 'confirmed'),
   );
   if (
     last?.action !== 'deliver' ||
-    workerOf(last) !== workerOf(claim) ||
+    workerOfLockHolder(last) !== workerOfLockHolder(claim) ||
     last.attempt !== claim.attempt
   )
     yield `S7 stale-claim: ${describeJobEvent(claim)} after ${last ? describeJobEvent(last) : 'no delivery'}`;
 }
 
 function* checkRecord(
-  delivery: Delivery,
+  delivery: JobDeliveryEvent,
   job: LoggedJob | undefined,
   rules: QueueRules,
 ): Generator<string> {
@@ -64,14 +70,14 @@ function* checkRecord(
  * acknowledgements are ignored after a leader change, because the new leader may not have them.
  */
 function* checkDecisions(
-  delivery: Delivery,
+  delivery: JobDeliveryEvent,
   before: readonly JobEvent[],
   rules: QueueRules,
 ): Generator<string> {
   for (const event of before) {
     if (event.action === 'deliver') continue;
     if (event.outcome !== 'confirmed' && event.leaderEpoch !== delivery.leaderEpoch) continue;
-    if (isFinal(event))
+    if (isFinalJobAction(event))
       yield `S1 delivered-again: ${describeJobEvent(delivery)} after ${describeJobEvent(event)}`;
     const delayMs = event.delayMs ?? (event.action === 'release' ? rules.backoffMs : 0);
     if (delivery.atMs < event.atMs + delayMs - 2 * (SKEW_MS + rules.clockJumpMs)) {
@@ -86,7 +92,7 @@ function* checkDecisions(
  * attempt failed.
  */
 function* checkAttempt(
-  delivery: Delivery,
+  delivery: JobDeliveryEvent,
   before: readonly JobEvent[],
   rules: QueueRules,
 ): Generator<string> {
@@ -115,11 +121,11 @@ function* checkAttempt(
 }
 
 /** Checks that the jobs of each key are delivered in offset order. Delayed jobs (`deliverAt`) are exempt. */
-function* checkOrder({ atLeaders, jobs }: QueueEvidence): Generator<string> {
-  const furthest = new Map<string, Delivery>();
+function* checkOrder({ atLeaders, jobs }: QueueCheckerInput): Generator<string> {
+  const furthest = new Map<string, JobDeliveryEvent>();
   for (const delivery of atLeaders.filter((event) => event.action === 'deliver')) {
     const job = jobs.get(delivery.job);
-    const key = `${partitionOf(delivery.job)} ${job?.key}`;
+    const key = `${partitionOfJobName(delivery.job)} ${job?.key}`;
     const other = furthest.get(key) ?? delivery;
     if (offsetOf(delivery.job) >= offsetOf(other.job)) furthest.set(key, delivery);
     else if (job?.deliverAtMs === undefined)

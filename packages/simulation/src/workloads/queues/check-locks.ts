@@ -1,17 +1,17 @@
 /** Checks from the leaders' responses that no job is locked twice at once (invariant S2), and not too many are. */
-import { describeJobEvent, partitionOf, workerOf } from './queue-history.ts';
-import type { Delivery, QueueEvidence } from './queue-history.ts';
+import { describeJobEvent, partitionOfJobName, workerOfLockHolder } from './queue-history.ts';
+import type { JobDeliveryEvent, QueueCheckerInput } from './queue-history.ts';
 
 /** The tolerance in comparisons of lock times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 1;
 
-interface Lock extends Delivery {
+interface Lock extends JobDeliveryEvent {
   untilMs: number;
   /** When the lock expires if only confirmed renewals are counted. */
   confirmedUntilMs: number;
 }
 
-export function* checkLocks(evidence: QueueEvidence): Generator<string> {
+export function* checkJobLocks(evidence: QueueCheckerInput): Generator<string> {
   const { lockMs } = evidence.rules;
   let locks: Lock[] = [];
   for (const event of evidence.atLeaders) {
@@ -20,15 +20,18 @@ export function* checkLocks(evidence: QueueEvidence): Generator<string> {
       holder === event.holder && leaderEpoch === event.leaderEpoch;
     locks = locks.filter(({ untilMs }) => atMs < untilMs + DRIFT_MS);
     if (event.action === 'leave') {
-      locks = locks.filter((lock) => !isOwn(lock) || partitionOf(lock.job) !== event.partition);
+      locks = locks.filter(
+        (lock) => !isOwn(lock) || partitionOfJobName(lock.job) !== event.partition,
+      );
     } else if (event.action === 'deliver') {
       if (event.isClaim)
         locks = locks.filter(
-          (lock) => lock.job !== event.job || workerOf(lock) !== workerOf(event),
+          (lock) =>
+            lock.job !== event.job || workerOfLockHolder(lock) !== workerOfLockHolder(event),
         );
       const held = locks.filter(
         ({ job, untilMs }) =>
-          partitionOf(job) === partitionOf(event.job) && atMs < untilMs - DRIFT_MS,
+          partitionOfJobName(job) === partitionOfJobName(event.job) && atMs < untilMs - DRIFT_MS,
       );
       yield* conflicts(event, held, evidence);
       locks.push({ ...event, untilMs: atMs + lockMs, confirmedUntilMs: atMs + lockMs });
@@ -45,9 +48,9 @@ export function* checkLocks(evidence: QueueEvidence): Generator<string> {
 
 /** Reports a delivery if its job is locked, if too many jobs are, or if its key is locked in an ordered queue. */
 function* conflicts(
-  delivery: Delivery,
+  delivery: JobDeliveryEvent,
   held: readonly Lock[],
-  { rules, jobs }: QueueEvidence,
+  { rules, jobs }: QueueCheckerInput,
 ): Generator<string> {
   const here = held.filter(({ leaderEpoch }) => leaderEpoch === delivery.leaderEpoch);
   const same = here.find(({ job }) => job === delivery.job);

@@ -1,10 +1,10 @@
 /** Checks the responses that queue workers got, and that each job was accepted or dead-lettered exactly once. */
-import { describeJobEvent, effectiveEvents, isFinal } from './queue-history.ts';
-import type { Acknowledgement, DeadLetter, QueueEvidence, JobEvent } from './queue-history.ts';
+import { describeJobEvent, unrefusedJobEvents, isFinalJobAction } from './queue-history.ts';
+import type { Acknowledgement, DeadLetter, QueueCheckerInput, JobEvent } from './queue-history.ts';
 
 /** Checks that each delivery and confirmation that a worker got really came from a partition leader. */
-export function* checkLeaderResponses(evidence: QueueEvidence): Generator<string> {
-  const effects = effectiveEvents(evidence);
+export function* checkWorkerRepliesFromLeader(evidence: QueueCheckerInput): Generator<string> {
+  const effects = unrefusedJobEvents(evidence);
   const deliveries = evidence.atLeaders
     .filter((event) => event.action === 'deliver')
     .filter(({ isClaim }) => !isClaim);
@@ -38,7 +38,7 @@ interface Ending {
 }
 
 /** Checks that each job was accepted or dead-lettered. Call it only when the queue has finished all jobs. */
-export function* checkJobsFinished(evidence: QueueEvidence): Generator<string> {
+export function* checkJobsFinished(evidence: QueueCheckerInput): Generator<string> {
   const committed = [...evidence.jobs].filter(([, { committedMs }]) => committedMs < Infinity);
   const values = new Set(committed.map(([, { value }]) => value));
   for (const value of evidence.sent)
@@ -47,9 +47,9 @@ export function* checkJobsFinished(evidence: QueueEvidence): Generator<string> {
     if (value !== evidence.jobs.get(job)?.value || !values.has(value))
       yield `wrong-record: the dead letter of ${job} has "${value}"`;
   }
-  const effects = effectiveEvents(evidence);
+  const effects = unrefusedJobEvents(evidence);
   const decided = evidence.acknowledgements.filter(
-    (each) => isFinal(each) && each.outcome !== 'refused',
+    (each) => isFinalJobAction(each) && each.outcome !== 'refused',
   );
   for (const [job] of committed) {
     const isOwn = (each: { readonly job: string }): boolean => each.job === job;
@@ -80,7 +80,7 @@ function mayHaveEndedBy(wanted: 'accept' | 'reject', { decisions, atLeaders }: E
   );
 }
 
-function* checkAccepted(ending: Ending, { results }: QueueEvidence): Generator<string> {
+function* checkAccepted(ending: Ending, { results }: QueueCheckerInput): Generator<string> {
   const { job, decisions } = ending;
   if (!mayHaveEndedBy('accept', ending))
     yield `lost-job: ${job} was neither accepted nor dead-lettered`;
@@ -94,7 +94,7 @@ function* checkAccepted(ending: Ending, { results }: QueueEvidence): Generator<s
 function* checkFailed(
   ending: Ending,
   { reason, attempts }: DeadLetter,
-  { rules }: QueueEvidence,
+  { rules }: QueueCheckerInput,
 ): Generator<string> {
   const { job, decisions, atLeaders } = ending;
   const accept = decisions.find((each) => each.action === 'accept' && isConfirmed(each));

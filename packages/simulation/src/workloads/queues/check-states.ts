@@ -1,6 +1,11 @@
 /** Checks that in the share coordinator's log, offsets and epochs never fall, and no confirmed change is missing. */
-import { describeJobEvent, effectiveEvents, offsetOf, partitionOf } from './queue-history.ts';
-import type { QueueEvidence, JobEvent, StoredShareState } from './queue-history.ts';
+import {
+  describeJobEvent,
+  unrefusedJobEvents,
+  offsetOf,
+  partitionOfJobName,
+} from './queue-history.ts';
+import type { QueueCheckerInput, JobEvent, StoredShareState } from './queue-history.ts';
 
 const GROWING = [
   ['S3 start-offset', 'startOffset'],
@@ -8,7 +13,7 @@ const GROWING = [
   ['S4 stale-state', 'stateEpoch'],
 ] as const;
 
-export function* checkShareStates(evidence: QueueEvidence): Generator<string> {
+export function* checkShareStates(evidence: QueueCheckerInput): Generator<string> {
   const latest = new Map<string, number>();
   for (const state of evidence.states) {
     for (const [anomaly, field] of GROWING) {
@@ -20,8 +25,8 @@ export function* checkShareStates(evidence: QueueEvidence): Generator<string> {
       latest.set(name, now);
     }
   }
-  for (const event of effectiveEvents(evidence)) {
-    const name = partitionOf(event.job);
+  for (const event of unrefusedJobEvents(evidence)) {
+    const name = partitionOfJobName(event.job);
     yield* checkEvent(
       event,
       evidence.states.filter(({ partition }) => partition === name),
@@ -52,13 +57,14 @@ function* checkEvent(
 }
 
 /** Describes each partition's first unfinished job: a committed one at or after the share group's start offset. */
-export function unfinishedJobs({ jobs, states }: QueueEvidence): string[] {
+export function unfinishedJobs({ jobs, states }: QueueCheckerInput): string[] {
   const starts = new Map(states.map(({ partition, startOffset }) => [partition, startOffset]));
   const found: string[] = [];
   for (const [job, { committedMs }] of jobs) {
-    if (committedMs === Infinity || offsetOf(job) < (starts.get(partitionOf(job)) ?? 0)) continue;
+    if (committedMs === Infinity || offsetOf(job) < (starts.get(partitionOfJobName(job)) ?? 0))
+      continue;
     found.push(`${job} is not finished`);
-    starts.set(partitionOf(job), Infinity);
+    starts.set(partitionOfJobName(job), Infinity);
   }
   return found;
 }

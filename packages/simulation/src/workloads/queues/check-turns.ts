@@ -2,8 +2,8 @@
  * Bounds how often a ready job is overtaken in its partition (S9). Due jobs and new ones take turns,
  * so at most one younger job passes for each older one that is delivered meanwhile.
  */
-import { describeJobEvent, effectiveEvents, partitionOf } from './queue-history.ts';
-import type { Delivery, QueueEvidence, JobEvent } from './queue-history.ts';
+import { describeJobEvent, unrefusedJobEvents, partitionOfJobName } from './queue-history.ts';
+import type { JobDeliveryEvent, QueueCheckerInput, JobEvent } from './queue-history.ts';
 
 /** A job counts as younger only by this much, because clocks differ, and a leader must read a job first. */
 const MARGIN_MS = 200;
@@ -13,7 +13,7 @@ const SPARE_JOBS = 6;
 const TAKEOVER_MS = 3_000;
 
 interface Turn {
-  readonly delivery: Delivery;
+  readonly delivery: JobDeliveryEvent;
   /** When the job was written, or its last delay ended. */
   readonly readyMs: number;
   /** Whether the job has waited since `readyMs`. A new leader may not know of an unconfirmed postponement. */
@@ -22,12 +22,14 @@ interface Turn {
 }
 
 /** Needs a history without transactions, and with one job for each key: no job then waits for another. */
-export function* checkDeliveryFairness(evidence: QueueEvidence): Generator<string> {
+export function* checkDeliveryFairness(evidence: QueueCheckerInput): Generator<string> {
   const turns = turnsOf(evidence);
   for (const { delivery, readyMs } of turns.filter(({ hasWaited }) => hasWaited)) {
     const meanwhile = turns.filter(
       ({ delivery: { job, atMs } }) =>
-        atMs > readyMs && atMs < delivery.atMs && partitionOf(job) === partitionOf(delivery.job),
+        atMs > readyMs &&
+        atMs < delivery.atMs &&
+        partitionOfJobName(job) === partitionOfJobName(delivery.job),
     );
     const younger = meanwhile.filter((turn) => turn.readyMs > readyMs + MARGIN_MS);
     const mayBeHeld = ({ delivery: { leaderEpoch, atMs } }: Turn): boolean => {
@@ -43,10 +45,10 @@ export function* checkDeliveryFairness(evidence: QueueEvidence): Generator<strin
   }
 }
 
-function turnsOf(evidence: QueueEvidence): Turn[] {
+function turnsOf(evidence: QueueCheckerInput): Turn[] {
   const turns: Turn[] = [];
   const jobs = new Map<string, { turn: Turn; answer?: JobEvent }>();
-  for (const event of effectiveEvents(evidence)) {
+  for (const event of unrefusedJobEvents(evidence)) {
     const last = jobs.get(event.job);
     if (event.action !== 'deliver') {
       if (last === undefined) continue;

@@ -1,6 +1,6 @@
 /** Sends jobs until the faults are over: plain ones, delayed ones, and some in transactions that commit or abort. */
 import { RelevoError } from '@relevo/client';
-import { connectSdk, pause } from '../workload-context.ts';
+import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import type { QueueActor } from './queue-context.ts';
 import { POISON_PREFIX } from './work.ts';
 
@@ -39,7 +39,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
         if (!(error instanceof RelevoError || error instanceof DeliberateAbort)) throw error;
         stage.count(`producer: ${error instanceof RelevoError ? error.code : 'aborts'}`);
       }
-      await pause(actor, prng.between(0.5, 1.5) * everyMs);
+      await sleepAsActor(actor, prng.between(0.5, 1.5) * everyMs);
     }
   };
   const plain = client.producer();
@@ -52,7 +52,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
     const transact = (jobs: readonly NewJob[]): Promise<void> =>
       producer.transaction(async (tx) => {
         await Promise.all(jobs.map((job) => tx.send(job)));
-        await pause(actor, prng.pick([0, 100]));
+        await sleepAsActor(actor, prng.pick([0, 100]));
         if (prng.chance(0.5)) throw new DeliberateAbort();
       });
     sending.push(keepSending(700, transact));

@@ -15,14 +15,14 @@ import { shareGroupHeartbeatRequest } from '@relevo/kafka-protocol/gen/share-gro
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { findCoordinator } from '../kafka/find-coordinator.ts';
-import type { KafkaClient, VersionLimits } from '../kafka/kafka-client.ts';
+import type { KafkaClient, KafkaApiVersionLimits } from '../kafka/kafka-client.ts';
 import { KafkaDisconnected } from '../kafka/kafka-link.ts';
 import { connectKafka } from '../workload-context.ts';
 import type { AcknowledgementAction, AcknowledgementOutcome } from './queue-history.ts';
-import { textOf } from './queue-logs.ts';
+import { utf8TextOrEmpty } from './queue-logs.ts';
 import { JOBS_TOPIC, QUEUE_NAME, jobName, offsetsIn } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { outcomeOf, workOnJob } from './work.ts';
+import { ackOutcomeOfCode, workOnJob } from './work.ts';
 
 const METADATA_WITH_TOPIC_IDS = [3, [10, Infinity]] as const;
 /** Kafka's acknowledge types, indexed by their numbers on the wire. */
@@ -39,9 +39,9 @@ interface Member {
   assigned: readonly number[];
 }
 
-export async function workWithKafka(actor: QueueActor): Promise<void> {
+export async function runKafkaQueueWorker(actor: QueueActor): Promise<void> {
   const version = actor.prng.pick([1, 2, 2]);
-  const versions: VersionLimits = new Map<number, readonly [number, number]>([
+  const versions: KafkaApiVersionLimits = new Map<number, readonly [number, number]>([
     METADATA_WITH_TOPIC_IDS,
     [ShareFetchApi.key, [version, version]],
     [ShareAcknowledgeApi.key, [version, version]],
@@ -239,7 +239,7 @@ class ShareSession {
     );
     for (const range of acquiredRecords) {
       for (const offset of offsetsIn(range)) {
-        const value = textOf(decoded.find((record) => record.offset === offset)?.value);
+        const value = utf8TextOrEmpty(decoded.find((record) => record.offset === offset)?.value);
         this.#work(partition, offset, value, range.deliveryCount).catch((error: unknown) =>
           this.#member.client.reportViolation(error),
         );
@@ -274,7 +274,7 @@ function outcomeIn(answer: Answer | undefined, partition: number): Acknowledgeme
     answer.errorCode === 0
       ? answer.partitions.find(({ partitionIndex }) => partitionIndex === partition)
       : answer;
-  return outcomeOf(part === undefined ? 'nothing' : errorCodeOf(part.errorCode));
+  return ackOutcomeOfCode(part === undefined ? 'nothing' : errorCodeOf(part.errorCode));
 }
 
 /** Throws for an error that is not retriable, as a real share consumer would throw to its application. */

@@ -11,9 +11,9 @@ import type { BrokerParts } from '@relevo/server/node-types';
 import type { Acknowledgement, WorkerDecision, LeaderEvent } from './queue-history.ts';
 import { QUEUE_NAME, jobName, offsetsIn } from './queue-context.ts';
 import type { QueueContext } from './queue-context.ts';
-import { outcomeOf } from './work.ts';
+import { ackOutcomeOfCode } from './work.ts';
 
-export function recordLeader(
+export function recordQueueLeaderEvents(
   { world, history, topics }: QueueContext,
   { shares, partitions, image }: BrokerParts,
 ): void {
@@ -90,7 +90,7 @@ export function recordLeader(
     events.forEach(record);
     acknowledge(request, (refusal) => {
       for (const event of events) {
-        event.outcome = outcomeOf(refusal?.code ?? 'NONE');
+        event.outcome = ackOutcomeOfCode(refusal?.code ?? 'NONE');
         event.answeredMs = world.nowMs;
       }
       done(refusal);

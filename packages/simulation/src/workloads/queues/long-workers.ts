@@ -1,16 +1,16 @@
 /** Clients for the scenario `long-jobs`: workers whose jobs outlast leaders, and a user who cancels jobs. */
 import { RelevoError } from '@relevo/client';
 import type { Job } from '@relevo/client';
-import { connectSdk, pause } from '../workload-context.ts';
+import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import { describeJobEvent } from './queue-history.ts';
-import type { Cancellation, WorkerDecision, QueueEvidence } from './queue-history.ts';
+import type { JobCancellationEvent, WorkerDecision, QueueCheckerInput } from './queue-history.ts';
 import { JOBS_TOPIC, QUEUE_NAME, jobName, parseJobName } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { applyDecision, outcomeOfError, receivedJobOf } from './sdk-workers.ts';
-import { drawDecision, recordAcknowledgement } from './work.ts';
+import { applyWorkerDecision, ackOutcomeOfError, receivedJobOf } from './sdk-workers.ts';
+import { drawWorkerDecision, recordAcknowledgement } from './work.ts';
 
 /** One call of a handler. */
-export interface HandlerStart {
+export interface JobHandlerStart {
   readonly job: string;
   readonly atMs: number;
   readonly signal: AbortSignal;
@@ -20,7 +20,7 @@ export interface HandlerStart {
 /** Runs jobs of up to three seconds, postpones some, and notes each one in `starts`. */
 export async function runLongJobs(
   actor: QueueActor,
-  starts: HandlerStart[],
+  starts: JobHandlerStart[],
   concurrency: number,
 ): Promise<void> {
   const { stage, prng } = actor;
@@ -30,12 +30,14 @@ export async function runLongJobs(
     const decision: WorkerDecision =
       !isEnding && prng.chance(0.15)
         ? { action: 'postpone', delayMs: prng.pick([0, 600]) }
-        : drawDecision(actor, { ...received, can: [] });
+        : drawWorkerDecision(actor, { ...received, can: [] });
     stage.history.received.push(received);
     starts.push({ job: received.job, atMs: stage.world.nowMs, signal: job.signal, decision });
-    if (!isEnding) await pause(actor, prng.between(0, prng.pick([10, 500, 3_000])));
+    if (!isEnding) await sleepAsActor(actor, prng.between(0, prng.pick([10, 500, 3_000])));
     const answered = recordAcknowledgement(actor, received.job, decision);
-    answered(await applyDecision(actor, job, decision).then(() => 'confirmed', outcomeOfError));
+    answered(
+      await applyWorkerDecision(actor, job, decision).then(() => 'confirmed', ackOutcomeOfError),
+    );
   };
   const client = await connectSdk(actor);
   await client.queue({ group: QUEUE_NAME, topics: stage.topics }).run({ concurrency, handler });
@@ -57,11 +59,11 @@ export async function cancelJobs(actor: QueueActor): Promise<void> {
     });
     return jobName(partition, offset);
   };
-  for (; stage.phase !== 'ending'; await pause(actor, prng.between(100, 600))) {
+  for (; stage.phase !== 'ending'; await sleepAsActor(actor, prng.between(100, 600))) {
     try {
       const job = (prng.chance(0.6) ? received.at(-1)?.job : undefined) ?? (await newJob());
       if (cancellations.some((each) => each.job === job)) continue;
-      const cancellation: Cancellation = { job, outcome: 'unknown', answeredMs: Infinity };
+      const cancellation: JobCancellationEvent = { job, outcome: 'unknown', answeredMs: Infinity };
       cancellations.push(cancellation);
       const { outcome } = await client.admin.queues.cancel(QUEUE_NAME, parseJobName(job));
       Object.assign(cancellation, { outcome, answeredMs: stage.world.nowMs });
@@ -74,9 +76,9 @@ export async function cancelJobs(actor: QueueActor): Promise<void> {
 }
 
 /** Checks the starts of workers that no fault has hit: they keep their jobs, and what they accept never runs again. */
-export function* checkHandlerStarts(
-  starts: readonly HandlerStart[],
-  { atLeaders, cancellations }: QueueEvidence,
+export function* checkJobHandlerStarts(
+  starts: readonly JobHandlerStart[],
+  { atLeaders, cancellations }: QueueCheckerInput,
 ): Generator<string> {
   const deliveries = atLeaders.filter((event) => event.action === 'deliver');
   for (const { job, atMs, signal, decision } of starts) {

@@ -1,6 +1,6 @@
 /** The topic names, types and helpers that the producers and workers of the queue workload share. */
 import type { JobReceipt } from '@relevo/client';
-import type { Actor, WorkloadContext } from '../workload-context.ts';
+import type { SimulatedClientActor, WorkloadContext } from '../workload-context.ts';
 import type { QueueHistory, QueueRules } from './queue-history.ts';
 
 export const QUEUE_NAME = 'crew';
@@ -16,7 +16,7 @@ export interface QueueContext extends WorkloadContext {
   readonly history: QueueHistory;
 }
 
-export type QueueActor = Actor<QueueContext>;
+export type QueueActor = SimulatedClientActor<QueueContext>;
 
 export const jobName = (partition: number, offset: number, topic: string = JOBS_TOPIC): string =>
   `${topic}-${partition}@${offset}`;

@@ -47,7 +47,7 @@ export interface ReceivedJob {
   readonly attempt: number;
 }
 
-export interface Delivery {
+export interface JobDeliveryEvent {
   readonly action: 'deliver';
   readonly job: string;
   readonly holder: string;
@@ -58,19 +58,19 @@ export interface Delivery {
   readonly isClaim?: boolean;
 }
 
-export interface Cancellation {
+export interface JobCancellationEvent {
   readonly job: string;
   outcome: 'cancelled' | 'running' | 'finished' | 'unknown';
   answeredMs: number;
 }
 
 /** A worker has left a partition, so the leader releases all jobs that the worker had locked there. */
-interface Departure extends Pick<Delivery, 'holder' | 'atMs' | 'leaderEpoch'> {
+interface Departure extends Pick<JobDeliveryEvent, 'holder' | 'atMs' | 'leaderEpoch'> {
   readonly action: 'leave';
   readonly partition: string;
 }
 
-export type JobEvent = Delivery | (Acknowledgement & { readonly leaderEpoch: number });
+export type JobEvent = JobDeliveryEvent | (Acknowledgement & { readonly leaderEpoch: number });
 export type LeaderEvent = JobEvent | Departure;
 
 export interface QueueHistory {
@@ -79,7 +79,7 @@ export interface QueueHistory {
   /** The jobs that the workers have received. */
   readonly received: ReceivedJob[];
   readonly acknowledgements: Acknowledgement[];
-  readonly cancellations: Cancellation[];
+  readonly cancellations: JobCancellationEvent[];
   /** The deliveries and acknowledgements as the partition leaders saw them, in the order in which they happened. */
   readonly atLeaders: LeaderEvent[];
   /** The result that the cluster has stored for each job, read at the end for jobs accepted with a result. */
@@ -120,23 +120,24 @@ export interface QueueLogs {
 }
 
 /** The input of the queue checkers: what clients and leaders did, the logs, and the queue's settings. */
-export interface QueueEvidence extends QueueHistory, QueueLogs {
+export interface QueueCheckerInput extends QueueHistory, QueueLogs {
   readonly rules: QueueRules;
 }
 
-export const partitionOf = (job: string): string => job.slice(0, job.indexOf('@'));
+export const partitionOfJobName = (job: string): string => job.slice(0, job.indexOf('@'));
 export const offsetOf = (job: string): number => Number(job.slice(job.indexOf('@') + 1));
 
 /** The deliveries, and the acknowledgements that a leader has not refused. */
-export const effectiveEvents = (evidence: QueueEvidence): JobEvent[] =>
+export const unrefusedJobEvents = (evidence: QueueCheckerInput): JobEvent[] =>
   evidence.atLeaders
     .filter((event) => event.action !== 'leave')
     .filter((event) => event.action === 'deliver' || event.outcome !== 'refused');
 
 /** The worker behind the holder of a lock. The SDK adds "/" and a number for each stream. */
-export const workerOf = ({ holder }: Delivery): string => holder.replace(/\/\d+$/, '');
+export const workerOfLockHolder = ({ holder }: JobDeliveryEvent): string =>
+  holder.replace(/\/\d+$/, '');
 
-export const isFinal = ({ action }: Pick<LeaderEvent, 'action'>): boolean =>
+export const isFinalJobAction = ({ action }: Pick<LeaderEvent, 'action'>): boolean =>
   action === 'accept' || action === 'reject';
 
 export const describeJobEvent = ({
@@ -144,4 +145,5 @@ export const describeJobEvent = ({
   job,
   holder,
   atMs,
-}: Acknowledgement | Delivery): string => `${action} ${job} (${holder}, ${atMs.toFixed(1)} ms)`;
+}: Acknowledgement | JobDeliveryEvent): string =>
+  `${action} ${job} (${holder}, ${atMs.toFixed(1)} ms)`;

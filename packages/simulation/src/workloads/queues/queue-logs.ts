@@ -4,9 +4,9 @@ import { partitionName } from '@relevo/base/ids';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { DEAD_LETTER_HEADERS, DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import {
-  decodeRecordKey,
-  decodeRecordValue,
-  recordType,
+  decodeCoordinatorRecordKey,
+  decodeCoordinatorRecordValue,
+  coordinatorRecordType,
 } from '@relevo/kafka-protocol/coordinator-record';
 import { shareSnapshotRecord, shareUpdateRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -48,8 +48,8 @@ function* jobsIn(log: readonly AppendedBatches[]): Generator<[string, LoggedJob]
       const due = headerOf(record, DELIVER_AT_HEADER);
       const deliverAtMs = due === '' ? undefined : Number(due) - WALL_EPOCH_MS;
       const job = {
-        key: textOf(record.key),
-        value: textOf(record.value),
+        key: utf8TextOrEmpty(record.key),
+        value: utf8TextOrEmpty(record.value),
         committedMs,
         deliverAtMs,
       };
@@ -63,7 +63,7 @@ function deadLetterOf(record: RecordView): DeadLetter {
     headerOf(record, DEAD_LETTER_HEADERS[name]);
   return {
     job: `${field('topic')}-${field('partition')}@${field('offset')}`,
-    value: textOf(record.value),
+    value: utf8TextOrEmpty(record.value),
     attempts: Number(field('attempts')),
     reason: field('reason'),
   };
@@ -75,19 +75,19 @@ function statesIn(
 ): StoredShareState[] {
   return decodeRecords(bytes).flatMap(({ key, value }) => {
     if (key === null || value === null) return [];
-    const isUpdate = recordType(key) === shareUpdateRecord.type;
-    if (!isUpdate && recordType(key) !== shareSnapshotRecord.type) return [];
+    const isUpdate = coordinatorRecordType(key) === shareUpdateRecord.type;
+    if (!isUpdate && coordinatorRecordType(key) !== shareSnapshotRecord.type) return [];
     const { startOffset, leaderEpoch, stateEpoch } = isUpdate
-      ? { ...decodeRecordValue(shareUpdateRecord, value), stateEpoch: undefined }
-      : decodeRecordValue(shareSnapshotRecord, value);
-    const at = decodeRecordKey(shareSnapshotRecord, key);
+      ? { ...decodeCoordinatorRecordValue(shareUpdateRecord, value), stateEpoch: undefined }
+      : decodeCoordinatorRecordValue(shareSnapshotRecord, value);
+    const at = decodeCoordinatorRecordKey(shareSnapshotRecord, key);
     const partition = partitionName(topics.get(at.topicId) ?? at.topicId, at.partition);
     return [{ partition, startOffset, leaderEpoch, stateEpoch, writtenMs, replicatedMs }];
   });
 }
 
-export const textOf = (bytes: Uint8Array | null | undefined): string =>
+export const utf8TextOrEmpty = (bytes: Uint8Array | null | undefined): string =>
   utf8Decode(bytes ?? new Uint8Array(0));
 
 const headerOf = ({ headers }: RecordView, wanted: string): string =>
-  textOf(headers.find(([name]) => name === wanted)?.[1]);
+  utf8TextOrEmpty(headers.find(([name]) => name === wanted)?.[1]);

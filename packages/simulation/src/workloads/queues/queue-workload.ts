@@ -1,9 +1,9 @@
 /** Runs and checks a queue with one producer and several workers, which use the SDK or the Kafka protocol. */
 import type { Relevo } from '@relevo/client';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
-import { storedLog } from '../../checkers/log-recorder.ts';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import { MIN_OFFSET_REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
+import { storedReplicaBatches } from '../../checkers/log-recorder.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
@@ -12,17 +12,17 @@ import {
   SESSION_TIMEOUT_MS,
   bootActor,
   createWorkloadContext,
-  untilDone,
+  pollUntilNothingMissing,
 } from '../workload-context.ts';
 import { connectClient } from '../workload.ts';
-import { checkDeliveries } from './check-deliveries.ts';
-import { checkLocks } from './check-locks.ts';
-import { checkLeaderResponses, checkJobsFinished } from './check-outcomes.ts';
+import { checkJobDeliveries } from './check-deliveries.ts';
+import { checkJobLocks } from './check-locks.ts';
+import { checkWorkerRepliesFromLeader, checkJobsFinished } from './check-outcomes.ts';
 import { checkShareStates, unfinishedJobs } from './check-states.ts';
 import { produceJobs } from './job-producer.ts';
-import { workWithKafka } from './kafka-worker.ts';
-import { recordLeader } from './leader-recorder.ts';
-import type { QueueEvidence, AcknowledgementOutcome, QueueRules } from './queue-history.ts';
+import { runKafkaQueueWorker } from './kafka-worker.ts';
+import { recordQueueLeaderEvents } from './leader-recorder.ts';
+import type { QueueCheckerInput, AcknowledgementOutcome, QueueRules } from './queue-history.ts';
 import { readQueueLogs } from './queue-logs.ts';
 import {
   DEAD_LETTER_TOPIC,
@@ -32,16 +32,16 @@ import {
   parseJobName,
 } from './queue-context.ts';
 import type { QueueActor, QueueContext } from './queue-context.ts';
-import { workOnRelay } from './relay-worker.ts';
+import { runRelayQueueWorker } from './relay-worker.ts';
 import { replayQueue } from './replay.ts';
-import { workInLoop, workWithHandler } from './sdk-workers.ts';
+import { runSdkLoopWorker, runSdkHandlerWorker } from './sdk-workers.ts';
 
 const WORKERS = {
-  'sdk-loop': workInLoop,
-  'sdk-run': workWithHandler,
-  relay: workOnRelay,
-  'kafka-a': workWithKafka,
-  'kafka-b': workWithKafka,
+  'sdk-loop': runSdkLoopWorker,
+  'sdk-run': runSdkHandlerWorker,
+  relay: runRelayQueueWorker,
+  'kafka-a': runKafkaQueueWorker,
+  'kafka-b': runKafkaQueueWorker,
 };
 export const QUEUE_SETTINGS: Readonly<Record<string, string>> = {
   'share.coordinator.state.topic.num.partitions': '1',
@@ -81,7 +81,7 @@ export class QueueWorkload {
   readonly faults: TargetedFaults;
   readonly #world: World;
   readonly #prng: Prng;
-  readonly #cluster: CheckedCluster;
+  readonly #cluster: InvariantCheckedCluster;
   readonly stage: QueueContext;
   /** The names of the topics, by topic id. */
   readonly #topics = new Map<string, string>();
@@ -89,7 +89,7 @@ export class QueueWorkload {
   readonly #produce: (actor: QueueActor) => Promise<void>;
   #isProducing = true;
 
-  constructor(world: World, cluster: CheckedCluster, options: QueueOptions) {
+  constructor(world: World, cluster: InvariantCheckedCluster, options: QueueOptions) {
     const { prng, brokers } = options;
     const workers = Object.entries({ ...(options.workers ?? WORKERS), ...options.moreWorkers });
     this.clients = new Map(workers.map(([name, main]) => [name, () => this.#boot(name, main)]));
@@ -119,7 +119,7 @@ export class QueueWorkload {
         results: new Map(),
       },
     };
-    cluster.watchBrokers((parts) => recordLeader(this.stage, parts));
+    cluster.watchBrokers((parts) => recordQueueLeaderEvents(this.stage, parts));
     this.faults = new TargetedFaults(cluster);
   }
 
@@ -131,7 +131,7 @@ export class QueueWorkload {
     await this.#asOperator('founder', (client) => this.#createQueue(client));
     // Retention deletes finished jobs only after the coordinator's periodic report to the leaders.
     // Wait for most of that period, so that the deletion happens during the first faults.
-    if (this.#hasRetention) await this.#world.sleep(0.7 * REPORT_INTERVAL_MS);
+    if (this.#hasRetention) await this.#world.sleep(0.7 * MIN_OFFSET_REPORT_INTERVAL_MS);
     this.#boot('producer', (actor) =>
       this.#produce(actor).finally(() => (this.#isProducing = false)),
     );
@@ -139,7 +139,7 @@ export class QueueWorkload {
   }
 
   /** Waits until all jobs are finished, and runs the final checks. Rejects if one fails. */
-  async finish(): Promise<QueueEvidence> {
+  async finish(): Promise<QueueCheckerInput> {
     const cluster = this.#cluster;
     this.stage.phase = 'ending';
     await this.#until(() => {
@@ -211,7 +211,7 @@ export class QueueWorkload {
   }
 
   /** After `finish`: resets the queue, and checks that its jobs come again. */
-  async replay(evidence: QueueEvidence): Promise<void> {
+  async replay(evidence: QueueCheckerInput): Promise<void> {
     for (const name of this.clients.keys())
       await this.#world.process(name).kill({ unsynced: 'keep' });
     const fault = async (): Promise<void> => {
@@ -231,20 +231,25 @@ export class QueueWorkload {
   }
 
   #until(missing: () => readonly string[]): Promise<void> {
-    return untilDone(this.stage, LOOK_MS, missing, () => checkSafety(this.#evidence()));
+    return pollUntilNothingMissing(this.stage, LOOK_MS, missing, () =>
+      checkSafety(this.#evidence()),
+    );
   }
 
-  #evidence(): QueueEvidence {
+  #evidence(): QueueCheckerInput {
     const { history, rules } = this.stage;
     return { ...history, ...readQueueLogs(this.#cluster.logs(), this.#topics), rules };
   }
 
-  #countCoverage({ deadLetters, states }: QueueEvidence): void {
+  #countCoverage({ deadLetters, states }: QueueCheckerInput): void {
     const { count, rules } = this.stage;
     const { recorder } = this.#cluster;
     const name = `${SHARE_STATE_TOPIC}-0`;
     const [replica] = this.#cluster.intactReplicas(name);
-    if (replica && storedLog(replica, name).length < recorder.logOf(replica, name).length)
+    if (
+      replica &&
+      storedReplicaBatches(replica, name).length < recorder.logOf(replica, name).length
+    )
       count('the state was compacted');
     if (this.stage.topics.length > 1) count('priorities');
     if ((this.#cluster.leaderOf(`${JOBS_TOPIC}-0`)?.logStartOffset ?? 0) > 0)
@@ -257,7 +262,7 @@ export class QueueWorkload {
   }
 }
 
-const checkSafety = (evidence: QueueEvidence): string[] =>
-  [checkLocks, checkDeliveries, checkShareStates, checkLeaderResponses].flatMap((check) => [
-    ...check(evidence),
-  ]);
+const checkSafety = (evidence: QueueCheckerInput): string[] =>
+  [checkJobLocks, checkJobDeliveries, checkShareStates, checkWorkerRepliesFromLeader].flatMap(
+    (check) => [...check(evidence)],
+  );

@@ -8,21 +8,21 @@ import { errorCodeOf } from '@relevo/base/errors';
 import type { Channel } from '@relevo/base/ports';
 import { QueuesService, queueSubscription, workRequest } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction, QueueJob } from '@relevo/rpc/gen/client/queues';
-import { pause } from '../workload-context.ts';
+import { sleepAsActor } from '../workload-context.ts';
 import type { WorkerDecision, AcknowledgementOutcome } from './queue-history.ts';
-import { textOf } from './queue-logs.ts';
+import { utf8TextOrEmpty } from './queue-logs.ts';
 import { JOBS_TOPIC, QUEUE_NAME, jobName } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { outcomeOf, workOnJob } from './work.ts';
+import { ackOutcomeOfCode, workOnJob } from './work.ts';
 
 const RECONNECT_MS = 200;
 
-export async function workOnRelay(actor: QueueActor): Promise<void> {
+export async function runRelayQueueWorker(actor: QueueActor): Promise<void> {
   for (;;) {
     const channel = actor.ports.transport.dial(actor.prng.pick(actor.stage.brokers));
     await new Promise<void>((onEnded) => subscribe(actor, channel, onEnded));
     channel.close();
-    await pause(actor, RECONNECT_MS);
+    await sleepAsActor(actor, RECONNECT_MS);
   }
 }
 
@@ -31,13 +31,15 @@ function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): vo
   let isOpen = true;
   const send = (id: number, decision: WorkerDecision): Promise<AcknowledgementOutcome> => {
     if (!isOpen) return Promise.resolve('refused');
-    stream.send(workRequest({ acknowledgements: [{ id, action: actionOf(decision) }] }));
+    stream.send(
+      workRequest({ acknowledgements: [{ id, action: acknowledgementActionOf(decision) }] }),
+    );
     return new Promise((resolve) => unanswered.set(id, resolve));
   };
   const work = async ({ id, partition, offset, value, attempt }: QueueJob): Promise<void> => {
     await workOnJob(actor, {
       job: jobName(partition, offset),
-      value: textOf(value),
+      value: utf8TextOrEmpty(value),
       attempt,
       can: ['renew', 'giveBack', 'details'],
       send: (decision) => send(id, decision),
@@ -50,7 +52,7 @@ function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): vo
         defined(
           unanswered.get(id),
           'each acknowledgement has one outcome',
-        )(outcomeOf(errorCodeOf(error)));
+        )(ackOutcomeOfCode(errorCodeOf(error)));
         unanswered.delete(id);
       }
       for (const job of jobs) work(job).catch((error: unknown) => actor.stage.world.fail(error));
@@ -69,7 +71,7 @@ function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): vo
   stream.send(workRequest({ subscribe: subscription, credit: actor.prng.integer(1, 4) }));
 }
 
-export function actionOf({
+export function acknowledgementActionOf({
   action,
   delayMs,
   result,

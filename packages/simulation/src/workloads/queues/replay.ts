@@ -1,7 +1,7 @@
 /** Resets a queue that has finished all its jobs. Exactly the committed jobs from the new start offsets on must come again. */
 import { RelevoError } from '@relevo/client';
-import { connectSdk, pause } from '../workload-context.ts';
-import { offsetOf, partitionOf } from './queue-history.ts';
+import { connectSdk, sleepAsActor } from '../workload-context.ts';
+import { offsetOf, partitionOfJobName } from './queue-history.ts';
 import type { QueueLogs } from './queue-history.ts';
 import { QUEUE_NAME, jobName, parseJobName } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
@@ -22,7 +22,8 @@ export async function replayQueue(
   const first = prng.pick(committed);
   const wanted = new Set(
     committed.filter(
-      (job) => partitionOf(job) === partitionOf(first) && offsetOf(job) >= offsetOf(first),
+      (job) =>
+        partitionOfJobName(job) === partitionOfJobName(first) && offsetOf(job) >= offsetOf(first),
     ),
   );
   const client = await connectSdk(actor);
@@ -36,7 +37,7 @@ export async function replayQueue(
       break;
     } catch (error) {
       if (!(error instanceof RelevoError) || error.code !== 'NON_EMPTY_GROUP') throw error;
-      await pause(actor, RETRY_MS);
+      await sleepAsActor(actor, RETRY_MS);
     }
   }
   stage.count('the queue is reset');

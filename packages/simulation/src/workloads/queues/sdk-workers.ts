@@ -1,26 +1,26 @@
 /** Queue workers that use the real SDK, either with a `for await` loop or with `queue.run`. */
 import { RelevoError } from '@relevo/client';
 import type { Job, Queue } from '@relevo/client';
-import { connectSdk, pause } from '../workload-context.ts';
+import { connectSdk, sleepAsActor } from '../workload-context.ts';
 import type { WorkerDecision, AcknowledgementOutcome, ReceivedJob } from './queue-history.ts';
 import { QUEUE_NAME, jobName } from './queue-context.ts';
 import type { QueueActor } from './queue-context.ts';
-import { drawDecision, recordAcknowledgement, outcomeOf, workOnJob } from './work.ts';
+import { drawWorkerDecision, recordAcknowledgement, ackOutcomeOfCode, workOnJob } from './work.ts';
 
-export async function workInLoop(actor: QueueActor): Promise<void> {
+export async function runSdkLoopWorker(actor: QueueActor): Promise<void> {
   for await (const queue of workers(actor)) {
     for await (const job of queue) {
       workOnJob(actor, {
         ...receivedJobOf(job),
         can: ['renew', 'details'],
         send: (decision) =>
-          applyDecision(actor, job, decision).then(() => 'confirmed', outcomeOfError),
+          applyWorkerDecision(actor, job, decision).then(() => 'confirmed', ackOutcomeOfError),
       }).catch((error: unknown) => actor.stage.world.fail(error));
     }
   }
 }
 
-export async function workWithHandler(actor: QueueActor): Promise<void> {
+export async function runSdkHandlerWorker(actor: QueueActor): Promise<void> {
   const { stage, prng } = actor;
   const accepts = new Map<Job, (outcome: AcknowledgementOutcome) => void>();
   const failure = new Error('the handler has failed');
@@ -28,15 +28,15 @@ export async function workWithHandler(actor: QueueActor): Promise<void> {
     const received = receivedJobOf(job);
     stage.history.received.push(received);
     const isSlow = stage.phase !== 'ending' && prng.chance(0.1);
-    await pause(actor, isSlow ? 1.5 * stage.rules.lockMs : prng.pick([0, 10]));
-    const decision = drawDecision(actor, { ...received, can: [] });
+    await sleepAsActor(actor, isSlow ? 1.5 * stage.rules.lockMs : prng.pick([0, 10]));
+    const decision = drawWorkerDecision(actor, { ...received, can: [] });
     if (decision.action !== 'accept') throw failure;
     accepts.set(job, recordAcknowledgement(actor, received.job, decision));
   };
   for await (const queue of workers(actor)) {
     await queue.run(handler, {
       onAccepted: (job, error) =>
-        accepts.get(job)?.(error === undefined ? 'confirmed' : outcomeOfError(error)),
+        accepts.get(job)?.(error === undefined ? 'confirmed' : ackOutcomeOfError(error)),
       onError: (_, error) => {
         if (error !== failure) throw error;
       },
@@ -72,7 +72,7 @@ export const receivedJobOf = ({ topic, partition, offset, value, attempt }: Job)
   attempt,
 });
 
-export function applyDecision(
+export function applyWorkerDecision(
   { prng }: QueueActor,
   job: Job,
   { action, delayMs, result }: WorkerDecision,
@@ -84,9 +84,9 @@ export function applyDecision(
   return job.release(delayMs === undefined ? { error: 'it has failed' } : { delayMs });
 }
 
-export function outcomeOfError(error: unknown): AcknowledgementOutcome {
+export function ackOutcomeOfError(error: unknown): AcknowledgementOutcome {
   if (!(error instanceof RelevoError)) throw error;
-  const outcome = outcomeOf(error.code);
+  const outcome = ackOutcomeOfCode(error.code);
   if (error.outcomeUnknown !== (outcome === 'unknown')) throw error;
   return outcome;
 }

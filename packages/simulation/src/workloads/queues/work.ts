@@ -1,5 +1,5 @@
 /** The random behaviour of simulated queue workers, including mistakes such as forgetting a job. */
-import { pause } from '../workload-context.ts';
+import { sleepAsActor } from '../workload-context.ts';
 import type {
   Acknowledgement,
   AcknowledgementAction,
@@ -20,7 +20,7 @@ const OUTCOMES: Readonly<Record<string, AcknowledgementOutcome>> = {
   SHARE_SESSION_NOT_FOUND: 'refused',
 };
 
-export function outcomeOf(code: string): AcknowledgementOutcome {
+export function ackOutcomeOfCode(code: string): AcknowledgementOutcome {
   const outcome = OUTCOMES[code];
   if (outcome === undefined) throw new Error(`an acknowledgement was answered with ${code}`);
   return outcome;
@@ -53,16 +53,16 @@ export async function workOnJob(actor: QueueActor, held: HeldJob): Promise<void>
   stage.history.received.push(held);
   if (sometimes('forgets a job', 0.04)) return;
   if (held.can.includes('renew') && sometimes('needs a second lock', 0.08)) {
-    await pause(actor, 0.6 * lockMs);
+    await sleepAsActor(actor, 0.6 * lockMs);
     await send({ action: 'renew' });
-    await pause(actor, 0.6 * lockMs);
-  } else if (sometimes('is late', 0.08)) await pause(actor, prng.between(0.9, 1.3) * lockMs);
-  else await pause(actor, prng.pick([0, 0, 10, 50]));
-  await send(drawDecision(actor, held));
-  if (sometimes('acknowledges twice', 0.15)) await send(drawDecision(actor, held));
+    await sleepAsActor(actor, 0.6 * lockMs);
+  } else if (sometimes('is late', 0.08)) await sleepAsActor(actor, prng.between(0.9, 1.3) * lockMs);
+  else await sleepAsActor(actor, prng.pick([0, 0, 10, 50]));
+  await send(drawWorkerDecision(actor, held));
+  if (sometimes('acknowledges twice', 0.15)) await send(drawWorkerDecision(actor, held));
 }
 
-export function drawDecision(
+export function drawWorkerDecision(
   { prng, stage }: QueueActor,
   { value, can }: Pick<HeldJob, 'value' | 'can'>,
 ): WorkerDecision {

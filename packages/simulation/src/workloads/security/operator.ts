@@ -4,13 +4,17 @@ import type { Channel } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { SecurityAdmin } from '@relevo/client';
 import { SecurityService } from '@relevo/rpc/gen/client/security';
-import { ROLE, TASKS } from '../../checkers/revocations.ts';
-import type { AccessRule, RevocationChecker, Task } from '../../checkers/revocations.ts';
+import { REVOCATION_TEST_ROLE, TASKS } from '../../checkers/revocations.ts';
+import type {
+  AccessRule,
+  AccessRevocationChecker,
+  PermissionedTask,
+} from '../../checkers/revocations.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { ADMIN_PASSWORD, LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { GUARDED_RESOURCE, logIn } from './secure-listeners.ts';
+import { ACL_GUARDED_RESOURCE_NAME, logIn } from './secure-listeners.ts';
 
 /** The timeout of admin calls is longer than all faults, so that each call's outcome is known. */
 const CALL = { timeoutMs: 2 * LIVENESS_TIMEOUT_MS };
@@ -19,12 +23,12 @@ export class SecurityOperator {
   /** By user: the last password that was set. */
   readonly passwords: Map<string, string> = new Map();
   readonly #rig: ClusterFixture;
-  readonly #model: RevocationChecker;
+  readonly #model: AccessRevocationChecker;
   /** Functions that each resend an earlier request, as if it had been delayed until now. */
   readonly #copies: (() => Promise<unknown>)[] = [];
   #admin: SecurityAdmin | undefined;
 
-  constructor(rig: ClusterFixture, model: RevocationChecker) {
+  constructor(rig: ClusterFixture, model: AccessRevocationChecker) {
     this.#rig = rig;
     this.#model = model;
   }
@@ -39,8 +43,8 @@ export class SecurityOperator {
   async grantAll(user: string, prng: Prng): Promise<void> {
     const has = (fact: AccessRule): boolean => this.#model.facts.has(fact);
     if (!has(`${user} password ${this.passwords.get(user)}`)) await this.#setPassword(user);
-    const name = prng.pick([user, ROLE]);
-    if (name === ROLE && !has(`${user} member`)) await this.#setMember(user, true);
+    const name = prng.pick([user, REVOCATION_TEST_ROLE]);
+    if (name === REVOCATION_TEST_ROLE && !has(`${user} member`)) await this.#setMember(user, true);
     if (TASKS.some((task) => has(`${user} deny ${task}`)))
       await this.#setRules(user, 'deny', TASKS, false);
     if (TASKS.some((task) => !has(`${name} allow ${task}`)))
@@ -56,7 +60,7 @@ export class SecurityOperator {
       () => this.#setMember(user, false),
       () => this.#setRules(user, 'deny', tasks, true),
       () => this.#setRules(user, 'allow', tasks, false),
-      () => this.#setRules(ROLE, 'allow', tasks, false),
+      () => this.#setRules(REVOCATION_TEST_ROLE, 'allow', tasks, false),
     ])();
     if (prng.chance(0.5)) void Promise.allSettled([prng.pick(this.#copies)()]);
   }
@@ -78,20 +82,20 @@ export class SecurityOperator {
 
   #setMember(user: string, isSet: boolean): Promise<void> {
     return this.#change(this.#with([`${user} member`], isSet), (admin) =>
-      admin.alterRole({ role: ROLE, [isSet ? 'add' : 'remove']: [user], ...CALL }),
+      admin.alterRole({ role: REVOCATION_TEST_ROLE, [isSet ? 'add' : 'remove']: [user], ...CALL }),
     );
   }
 
   #setRules(
     name: string,
     rule: 'allow' | 'deny',
-    tasks: readonly Task[],
+    tasks: readonly PermissionedTask[],
     isSet: boolean,
   ): Promise<void> {
     const facts = tasks.map((task): AccessRule => `${name} ${rule} ${task}`);
     const grant = {
-      [name === ROLE ? 'role' : 'user']: name,
-      ...Object.fromEntries(tasks.map((task) => [task, GUARDED_RESOURCE])),
+      [name === REVOCATION_TEST_ROLE ? 'role' : 'user']: name,
+      ...Object.fromEntries(tasks.map((task) => [task, ACL_GUARDED_RESOURCE_NAME])),
       ...CALL,
     };
     return this.#change(this.#with(facts, isSet), (admin) =>

@@ -4,25 +4,25 @@ import type { Channel, Ports } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import type { SaslOptions } from '@relevo/client';
 import { createLogin } from '@relevo/client/internal';
-import { addressOf, hostOf } from '../../cluster/simulated-cluster.ts';
+import { addressOf, simulatedBrokerHost } from '../../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import { SimulatedTransport } from '../../world/simulated-transport.ts';
 import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
 
-export const STALE_MS = 1_000;
+export const AUTH_STALENESS_MS = 1_000;
 /** The name of the topic and of the queue to which the security workload grants and revokes access. */
-export const GUARDED_RESOURCE = 'guarded';
+export const ACL_GUARDED_RESOURCE_NAME = 'guarded';
 
-const grpcAddressOf = (id: number): string => `${hostOf(id)}:9095`;
-export const kafkaAddressOf = (id: number): string => `${hostOf(id)}:9094`;
+const grpcAddressOf = (id: number): string => `${simulatedBrokerHost(id)}:9095`;
+export const kafkaAddressOf = (id: number): string => `${simulatedBrokerHost(id)}:9094`;
 
-export const secureSettings = (id: number): Record<string, string> => ({
+export const secureListenerSettings = (id: number): Record<string, string> => ({
   'listener.grpc': `default://${addressOf(id)},users://${grpcAddressOf(id)}`,
   'listener.kafka': `default://${KAFKA_SETTINGS['listener.kafka']},users://${kafkaAddressOf(id)}`,
   'listener.security.protocol.map': 'default:PLAINTEXT,users:SASL_PLAINTEXT',
   'sasl.admin.password.file': 'given',
   'sasl.plaintext.secrets.allowed': 'true',
-  'security.stale.metadata.max.ms': String(STALE_MS),
+  'security.stale.metadata.max.ms': String(AUTH_STALENESS_MS),
   'super.users': 'User:ANONYMOUS',
 });
 

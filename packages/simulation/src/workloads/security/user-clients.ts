@@ -8,13 +8,13 @@ import {
   topicProduceData,
 } from '@relevo/kafka-protocol/gen/produce-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import type { Account, Task } from '../../checkers/revocations.ts';
+import type { SimulatedUserAccount, PermissionedTask } from '../../checkers/revocations.ts';
 import { KafkaClient } from '../kafka/kafka-client.ts';
 import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected, KafkaLink } from '../kafka/kafka-link.ts';
-import { pause } from '../workload-context.ts';
-import type { Actor } from '../workload-context.ts';
-import { GUARDED_RESOURCE as topic, kafkaAddressOf, logIn } from './secure-listeners.ts';
+import { sleepAsActor } from '../workload-context.ts';
+import type { SimulatedClientActor } from '../workload-context.ts';
+import { ACL_GUARDED_RESOURCE_NAME as topic, kafkaAddressOf, logIn } from './secure-listeners.ts';
 
 const PAUSE_MS = 100;
 const REQUEST_TIMEOUT_MS = 3_000;
@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT_MS = 3_000;
 export type AccessKind = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
 
 /** The permissions that each kind of client needs in order to be served. */
-export const PERMISSIONS_BY_ACCESS: Readonly<Record<AccessKind, readonly Task[]>> = {
+export const PERMISSIONS_BY_ACCESS: Readonly<Record<AccessKind, readonly PermissionedTask[]>> = {
   login: [],
   'SDK producer': ['produce'],
   'SDK consumer': ['consume'],
@@ -31,15 +31,15 @@ export const PERMISSIONS_BY_ACCESS: Readonly<Record<AccessKind, readonly Task[]>
   worker: ['consume', 'group'],
 };
 
-export interface User extends Actor {
-  readonly account: Account;
+export interface SimulatedUser extends SimulatedClientActor {
+  readonly account: SimulatedUserAccount;
   /** Returns the version of the access rules now in effect. Each record carries it as its value. */
   readonly stamp: () => number;
   readonly onServed: (way: AccessKind, stamp: number) => void;
 }
 
 /** Keeps producing, consuming and logging in as the user, until the simulated process is killed. */
-export async function runClients(user: User): Promise<void> {
+export async function runClientsAsUser(user: SimulatedUser): Promise<void> {
   await Promise.all([
     forever(user, () => useSdk(user)),
     produceOverKafka(user),
@@ -48,7 +48,7 @@ export async function runClients(user: User): Promise<void> {
   ]);
 }
 
-async function useSdk(user: User): Promise<void> {
+async function useSdk(user: SimulatedUser): Promise<void> {
   const { ports, prng, account, onServed } = user;
   const mechanism = prng.pick(['plain', 'scram-sha-256'] as const);
   const client = await logIn(ports, { ...account, mechanism });
@@ -72,7 +72,7 @@ async function useSdk(user: User): Promise<void> {
   ]);
 }
 
-function produceOverKafka(user: User): Promise<void> {
+function produceOverKafka(user: SimulatedUser): Promise<void> {
   const client = kafkaClientOf(user);
   return atLeader(user, client, async (node) => {
     const stamp = user.stamp();
@@ -89,7 +89,7 @@ function produceOverKafka(user: User): Promise<void> {
   });
 }
 
-function consumeOverKafka(user: User): Promise<void> {
+function consumeOverKafka(user: SimulatedUser): Promise<void> {
   const client = kafkaClientOf(user);
   const fetches = new KafkaFetcher(client, { topic, maxWaitMs: 1_000 });
   const positions = new Map([[0, { offset: 0, epoch: -1 }]]);
@@ -105,7 +105,7 @@ function consumeOverKafka(user: User): Promise<void> {
 }
 
 /** Logs in at one broker. This also tests the brokers that lead no partition. */
-async function tryLogin(user: User, broker: number): Promise<void> {
+async function tryLogin(user: SimulatedUser, broker: number): Promise<void> {
   const stamp = user.stamp();
   const link = await KafkaLink.open({
     ports: user.ports,
@@ -118,10 +118,10 @@ async function tryLogin(user: User, broker: number): Promise<void> {
   });
   link.close();
   user.onServed('login', stamp);
-  await pause(user, 2 * PAUSE_MS);
+  await sleepAsActor(user, 2 * PAUSE_MS);
 }
 
-const kafkaClientOf = ({ ports, prng, name, account, stage }: User): KafkaClient =>
+const kafkaClientOf = ({ ports, prng, name, account, stage }: SimulatedUser): KafkaClient =>
   new KafkaClient({
     ports,
     prng,
@@ -133,7 +133,7 @@ const kafkaClientOf = ({ ports, prng, name, account, stage }: User): KafkaClient
   });
 
 const atLeader = (
-  user: User,
+  user: SimulatedUser,
   client: KafkaClient,
   work: (node: number) => Promise<void>,
 ): Promise<void> =>
@@ -143,13 +143,13 @@ const atLeader = (
     if (leader !== undefined) await work(leader.node);
   });
 
-async function forever(user: User, work: () => Promise<void>): Promise<void> {
+async function forever(user: SimulatedUser, work: () => Promise<void>): Promise<void> {
   for (;;) {
     await work().catch((error: unknown) => {
       if (error instanceof RelevoError || error instanceof ApiError)
         user.stage.world.count(`a user is refused: ${error.code}`);
       else if (!(error instanceof KafkaDisconnected)) throw error;
     });
-    await pause(user, PAUSE_MS);
+    await sleepAsActor(user, PAUSE_MS);
   }
 }

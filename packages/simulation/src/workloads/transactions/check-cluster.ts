@@ -1,9 +1,9 @@
 /** Applies the checks of `check-logs.ts` to the leaders and replicas of a cluster. */
-import { storedLog } from '../../checkers/log-recorder.ts';
+import { storedReplicaBatches } from '../../checkers/log-recorder.ts';
 import type { PartitionLogs } from '../../checkers/logged.ts';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
-import { checkLeader, checkReplica } from './check-logs.ts';
-import { COMPACTED_INPUT_TOPIC, isCheckedPartition } from './transaction-context.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
+import { checkLeaderStableOffset, checkReplicaTransactions } from './check-logs.ts';
+import { COMPACTED_INPUT_TOPIC, isTransactionCheckedPartition } from './transaction-context.ts';
 
 /** The tolerance in comparisons of expiry times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 5;
@@ -11,9 +11,12 @@ const DRIFT_MS = 5;
 export const isCompacted = (partition: string): boolean =>
   partition.startsWith(COMPACTED_INPUT_TOPIC) || partition.startsWith('__');
 
-export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator<string> {
+export function* checkLeaderTransactionStates(
+  cluster: InvariantCheckedCluster,
+  nowMs: number,
+): Generator<string> {
   const expiredMs = nowMs - cluster.config(0)['producer.id.expiration.ms'] + DRIFT_MS;
-  for (const name of cluster.recorder.partitions.filter(isCheckedPartition)) {
+  for (const name of cluster.recorder.partitions.filter(isTransactionCheckedPartition)) {
     const leader = cluster.leaderOf(name);
     if (leader === undefined) continue;
     const producers = leader.partitions.producers(leader.at);
@@ -22,13 +25,13 @@ export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator
     const own = cluster.recorder
       .appended(name)
       .filter(({ leaderEpoch }) => leaderEpoch === leader.leaderEpoch);
-    yield* checkLeader({ ...leader, name, producerIds }, own, expiredMs);
+    yield* checkLeaderStableOffset({ ...leader, name, producerIds }, own, expiredMs);
   }
 }
 
 /** Compares each undamaged replica with the written batches. Calls `count` if compaction has removed some. */
-export function* checkReplicas(
-  cluster: CheckedCluster,
+export function* checkReplicasAgainstWrites(
+  cluster: InvariantCheckedCluster,
   logs: PartitionLogs,
   count: (what: string) => void,
 ): Generator<string> {
@@ -36,14 +39,14 @@ export function* checkReplicas(
     for (const [partition, log] of logs) {
       if (!cluster.intactReplicas(partition).some(({ broker }) => broker === replica.broker))
         continue;
-      const stored = storedLog(replica, partition);
+      const stored = storedReplicaBatches(replica, partition);
       const [kept, all] = [stored, log].map(
         (batches) => batches.filter(({ marker }) => marker !== undefined).length,
       );
       if (stored.length < log.length) count(`compaction has removed batches of ${partition}`);
       if (kept !== all) count(`compaction has removed markers of ${partition}`);
       const name = `${partition} on broker ${replica.broker}`;
-      yield* checkReplica({ name, stored, isCompacted: isCompacted(partition) }, log);
+      yield* checkReplicaTransactions({ name, stored, isCompacted: isCompacted(partition) }, log);
     }
   }
 }

@@ -3,7 +3,7 @@ import { checkDependencyCycles } from './check-cycles.ts';
 import {
   committedRecords,
   latestByKey,
-  recordsOf,
+  recordsOfTransactionSpan,
   transactionSpansOf,
 } from '../../checkers/logged.ts';
 import type {
@@ -26,7 +26,7 @@ interface Place extends LoggedRecord {
 type Places = ReadonlyMap<string, readonly Place[]>;
 
 /** Checks the clients' transactions and reads against `logs`, the partitions that all readers read. */
-export function* checkHistory(
+export function* checkTransactionHistory(
   history: TransactionHistory,
   logs: PartitionLogs,
   isCompacted: (partition: string) => boolean,
@@ -35,7 +35,7 @@ export function* checkHistory(
     Array.from(logs, ([partition, log]) => [
       partition,
       transactionSpansOf(log).flatMap((span) =>
-        recordsOf(span).map((record) => ({ ...record, span })),
+        recordsOfTransactionSpan(span).map((record) => ({ ...record, span })),
       ),
     ]),
   );
@@ -82,7 +82,9 @@ function* checkAttempt(
     else missing.push(value);
     const other =
       place &&
-      recordsOf(place.span).find((each) => !writes.some((own) => own.value === each.value));
+      recordsOfTransactionSpan(place.span).find(
+        (each) => !writes.some((own) => own.value === each.value),
+      );
     if (other !== undefined)
       yield `T3: ${value} and ${other.value} are in one transaction of ${partition}`;
   }

@@ -2,14 +2,14 @@
 import { committedRecords, latestByKey, transactionSpansOf } from '../../checkers/logged.ts';
 import type {
   Batch,
-  CoordinatorState,
+  LoggedTransactionState,
   LoggedBatch,
   PartitionLogs,
-  BatchTimes,
+  BatchLifecycleTimes,
 } from '../../checkers/logged.ts';
-import { SequenceChecker } from '../../checkers/sequences.ts';
+import { ProducerSequenceChecker } from '../../checkers/sequences.ts';
 
-type LoggedState = CoordinatorState & BatchTimes;
+type LoggedState = LoggedTransactionState & BatchLifecycleTimes;
 
 /** The valid next states while no transaction is open. One record can both open a transaction and abort it. */
 const IDLE = ['Empty', 'Ongoing', 'PrepareAbort', 'CompleteAbort', 'Dead'];
@@ -26,7 +26,7 @@ const NEXT: Readonly<Record<string, readonly string[]>> = {
 const PREPARED = { commit: 'PrepareCommit', abort: 'PrepareAbort' } as const;
 
 /** Runs all checks of the logs. `deadlineOf` maps a transaction's start time to the time by which it must end. */
-export function* checkLogs(
+export function* checkTransactionLogs(
   logs: PartitionLogs,
   deadlineOf: (beganMs: number) => number,
 ): Generator<string> {
@@ -45,7 +45,7 @@ export function* checkLogs(
 }
 
 function* checkSequences(partition: string, log: readonly LoggedBatch[]): Generator<string> {
-  const sequences = new SequenceChecker();
+  const sequences = new ProducerSequenceChecker();
   let end = 0;
   for (const batch of log) {
     const { offset, nextOffset } = batch;
@@ -151,7 +151,7 @@ export interface Replica {
 }
 
 /** A replica that rebuilds its state from its batches must find the same transactions as the others (I3, L2). */
-export function* checkReplica(
+export function* checkReplicaTransactions(
   { name, stored, isCompacted }: Replica,
   log: readonly Batch[],
 ): Generator<string> {
@@ -178,7 +178,7 @@ export function* checkReplica(
 }
 
 /** What a leader says about a partition at one moment. */
-export interface LeaderState {
+export interface LeaderTransactionState {
   readonly name: string;
   readonly highWatermark: number;
   readonly lastStableOffset: number;
@@ -186,8 +186,8 @@ export interface LeaderState {
 }
 
 /** Checks a leader's last stable offset, and that it remembers all producers that wrote after `expiredMs`. */
-export function* checkLeader(
-  leader: LeaderState,
+export function* checkLeaderStableOffset(
+  leader: LeaderTransactionState,
   own: readonly LoggedBatch[],
   expiredMs: number,
 ): Generator<string> {

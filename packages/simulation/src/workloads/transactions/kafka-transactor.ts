@@ -9,7 +9,7 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { TransactionCalls, versionLimits } from '../kafka/transaction-calls.ts';
+import { TransactionCalls, transactionApiVersionLimits } from '../kafka/transaction-calls.ts';
 import type {
   TransactionCallResult,
   TransactionalIdentity,
@@ -17,12 +17,12 @@ import type {
   ProducerIdAndEpoch,
   TopicPartition,
 } from '../kafka/transaction-calls.ts';
-import { connectKafka, pause } from '../workload-context.ts';
-import { PARTITIONS, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
+import { connectKafka, sleepAsActor } from '../workload-context.ts';
+import { TRANSACTION_TOPIC_PARTITIONS, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
 import type {
   TransactionActor,
   NewRecord,
-  Transactor,
+  WorkloadTransactionProducer,
   WriteRecords,
 } from './transaction-context.ts';
 import type { TransactionOutcome } from './transaction-history.ts';
@@ -41,7 +41,7 @@ const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'UNKNOWN_MEMBER_ID',
 ]);
 
-export class KafkaTransactor implements Transactor {
+export class KafkaTransactor implements WorkloadTransactionProducer {
   readonly #actor: TransactionActor;
   readonly #version: 1 | 2;
   readonly #calls: TransactionCalls;
@@ -62,7 +62,9 @@ export class KafkaTransactor implements Transactor {
     this.#actor = actor;
     this.#version = version;
     const connect = (): TransactionCalls =>
-      new TransactionCalls(connectKafka(actor, versionLimits(version)), [...PARTITIONS.keys()]);
+      new TransactionCalls(connectKafka(actor, transactionApiVersionLimits(version)), [
+        ...TRANSACTION_TOPIC_PARTITIONS.keys(),
+      ]);
     this.#calls = connect();
     this.#otherCalls = connect();
     this.#claim = { transactionalId: actor.name, producerId: -1, producerEpoch: -1 };
@@ -75,7 +77,8 @@ export class KafkaTransactor implements Transactor {
     // Wait for all AddPartitionsToTxn calls: one that arrived after EndTxn would open a new
     // transaction.
     await Promise.all(this.#added.values());
-    if (!commits && this.#version === 1) await pause(this.#actor, this.#actor.prng.between(0, 5));
+    if (!commits && this.#version === 1)
+      await sleepAsActor(this.#actor, this.#actor.prng.between(0, 5));
     return this.#end(commits);
   }
 
@@ -159,7 +162,7 @@ export class KafkaTransactor implements Transactor {
   #copy(send: () => Promise<unknown>, meanDelayMs = COPY_DELAY_MS): void {
     const { prng } = this.#actor;
     if (!prng.chance(COPY_CHANCE)) return;
-    void this.#track(pause(this.#actor, prng.exponential(meanDelayMs)).then(send));
+    void this.#track(sleepAsActor(this.#actor, prng.exponential(meanDelayMs)).then(send));
   }
 
   #track<Result>(request: Promise<Result>): Promise<Result> {

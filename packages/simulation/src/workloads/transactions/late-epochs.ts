@@ -1,12 +1,15 @@
 /** Starts producers near the maximum producer epoch, because no run is long enough to reach it otherwise. */
 import { defined } from '@relevo/base/assert';
 import type { Relevo } from '@relevo/client';
-import { encodeRecordKey, encodeRecordValue } from '@relevo/kafka-protocol/coordinator-record';
+import {
+  encodeCoordinatorRecordKey,
+  encodeCoordinatorRecordValue,
+} from '@relevo/kafka-protocol/coordinator-record';
 import { transactionLogRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { transactionLogValue } from '@relevo/kafka-protocol/gen/transaction-log-value';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 
 const LAST_EPOCH = 32_766;
@@ -14,8 +17,8 @@ const EPOCHS_LEFT_MAX = 8;
 const APPEND = { origin: 'service', acks: -1, leaderEpoch: -1, timeoutMs: 5_000 } as const;
 
 /** Appends a high epoch for each id to its coordinator's log, and restarts the brokers so that they load it. */
-export async function skipEpochs(
-  cluster: CheckedCluster,
+export async function forceHighProducerEpochs(
+  cluster: InvariantCheckedCluster,
   client: Relevo,
   ids: readonly string[],
   prng: Prng,
@@ -37,8 +40,8 @@ export async function skipEpochs(
       });
       const builder = new BatchBuilder();
       builder.append(
-        encodeRecordKey(transactionLogRecord, { transactionalId }),
-        encodeRecordValue(transactionLogRecord, value),
+        encodeCoordinatorRecordKey(transactionLogRecord, { transactionalId }),
+        encodeCoordinatorRecordValue(transactionLogRecord, value),
         NO_HEADERS,
         updatedMs,
       );

@@ -4,13 +4,13 @@
  * faults produce this race too rarely.
  */
 import type { AppendedBatches } from '../../checkers/log-recorder.ts';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import type { World } from '../../world/world.ts';
 
 const COPY_CHANCE = 0.3;
 const TIMEOUT_MS = 1_000;
 
-export function copyMarkers(world: World, cluster: CheckedCluster): void {
+export function duplicateTransactionMarkers(world: World, cluster: InvariantCheckedCluster): void {
   const prng = world.prng.split('late markers');
   const versions = new Map<number, number>();
   const markers = new Map<string, AppendedBatches>();

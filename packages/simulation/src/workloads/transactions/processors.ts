@@ -4,9 +4,9 @@ import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
 import { KafkaGroup } from '../kafka/kafka-group.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
 import { PartitionReader, committedReadOf } from './readers.ts';
-import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, pause } from '../workload-context.ts';
+import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, sleepAsActor } from '../workload-context.ts';
 import { GROUP, INPUT_TOPIC, OUTPUT_TOPIC, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
-import type { TransactionActor, ClientKind } from './transaction-context.ts';
+import type { TransactionActor, TransactionClientKind } from './transaction-context.ts';
 
 const POLL_MS = 300;
 const BACKOFF_MS = 100;
@@ -14,7 +14,10 @@ const BACKOFF_MS = 100;
 const STABLE_OFFSETS = new Map([[9, [7, Infinity] as const]]);
 
 /** Runs a transactional read-process-write loop until its process is killed. */
-export const runProcessor = (actor: TransactionActor, kind: ClientKind): Promise<void> =>
+export const runTransactionalProcessor = (
+  actor: TransactionActor,
+  kind: TransactionClientKind,
+): Promise<void> =>
   kind === 'sdk' ? processWithSdk(actor) : new KafkaProcessor(actor, kind).run();
 
 async function processWithSdk(actor: TransactionActor): Promise<void> {
@@ -30,7 +33,7 @@ async function processWithSdk(actor: TransactionActor): Promise<void> {
     handler: async (record, { send }) => {
       const { partition, key, value } = record;
       stage.history.inputs.push(committedReadOf(actor, INPUT_TOPIC, record));
-      await pause(actor, prng.exponential(5));
+      await sleepAsActor(actor, prng.exponential(5));
       send({ topic: OUTPUT_TOPIC, partition, key, value });
     },
   });
@@ -64,7 +67,7 @@ class KafkaProcessor {
     for (;;) {
       const partitions = await this.#group.join();
       if (partitions !== undefined) await this.#work(partitions);
-      await pause(this.#actor, BACKOFF_MS);
+      await sleepAsActor(this.#actor, BACKOFF_MS);
     }
   }
 
@@ -77,7 +80,7 @@ class KafkaProcessor {
       const records = polled.flat();
       const shouldContinue = records.length === 0 || (await this.#process(records));
       if (!shouldContinue) readers = await this.#rewind(partitions);
-      await pause(this.#actor, POLL_MS);
+      await sleepAsActor(this.#actor, POLL_MS);
     } while (await this.#group.heartbeat());
   }
 
@@ -108,7 +111,7 @@ class KafkaProcessor {
     const offsets = new Map(records.map(({ partition, offset }) => [partition, offset + 1]));
     // Sometimes stall past the session timeout, so that another member gets the partitions.
     if (stage.phase !== 'ending' && prng.chance(0.1))
-      await pause(this.#actor, 1.5 * SESSION_TIMEOUT_MS);
+      await sleepAsActor(this.#actor, 1.5 * SESSION_TIMEOUT_MS);
     const outcome = await this.#producer.run(async (write) => {
       for (const partition of offsets.keys()) {
         const outputs = records

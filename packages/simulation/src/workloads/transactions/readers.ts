@@ -5,8 +5,8 @@ import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
 import type { KafkaRecord, FetchPosition } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected } from '../kafka/kafka-link.ts';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
-import { connectKafka, connectSdk, pause } from '../workload-context.ts';
-import { PARTITIONS, partitionsOf } from './transaction-context.ts';
+import { connectKafka, connectSdk, sleepAsActor } from '../workload-context.ts';
+import { TRANSACTION_TOPIC_PARTITIONS, transactionTopicPartitions } from './transaction-context.ts';
 import type { TransactionActor } from './transaction-context.ts';
 import type { CommittedRead } from './transaction-history.ts';
 
@@ -26,7 +26,7 @@ export const committedReadOf = (
 /** Adds the records of all topics to `reads`. */
 export async function readWithSdk(actor: TransactionActor, reads: CommittedRead[]): Promise<void> {
   const client = await connectSdk(actor);
-  const topics = [...PARTITIONS.keys()];
+  const topics = [...TRANSACTION_TOPIC_PARTITIONS.keys()];
   const consumer = client.consumer({
     ...actor.stage.world.drawRack(),
     topics,
@@ -50,10 +50,10 @@ export async function readWithKafka(
     for (;;) {
       for (const record of await reader.poll())
         reads.push(committedReadOf(actor, at.topic, record));
-      if (actor.prng.chance(0.2)) await pause(actor, actor.prng.exponential(200));
+      if (actor.prng.chance(0.2)) await sleepAsActor(actor, actor.prng.exponential(200));
     }
   };
-  await Promise.all(partitionsOf(...PARTITIONS.keys()).map(follow));
+  await Promise.all(transactionTopicPartitions(...TRANSACTION_TOPIC_PARTITIONS.keys()).map(follow));
 }
 
 interface PartitionReaderOptions extends TopicPartition {

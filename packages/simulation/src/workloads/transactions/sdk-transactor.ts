@@ -2,7 +2,11 @@
 import { RelevoError } from '@relevo/client';
 import type { Producer, Relevo } from '@relevo/client';
 import { TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
-import type { TransactionActor, Transactor, WriteRecords } from './transaction-context.ts';
+import type {
+  TransactionActor,
+  WorkloadTransactionProducer,
+  WriteRecords,
+} from './transaction-context.ts';
 import type { TransactionOutcome } from './transaction-history.ts';
 
 /** The errors that a transaction may end with. Any other error with a known outcome fails the run. */
@@ -14,7 +18,7 @@ const EXPECTED: ReadonlySet<string> = new Set([
 
 class DeliberateAbort extends Error {}
 
-export class SdkTransactor implements Transactor {
+export class SdkTransactor implements WorkloadTransactionProducer {
   readonly #actor: TransactionActor;
   readonly #producer: Producer;
   isFenced = false;

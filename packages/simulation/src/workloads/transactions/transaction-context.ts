@@ -1,6 +1,9 @@
 /** The topic names, types and helpers that the clients of the transactions workload share. */
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
-import type { Actor as ActorOn, WorkloadContext as AnyStage } from '../workload-context.ts';
+import type {
+  SimulatedClientActor as ActorOn,
+  WorkloadContext as AnyStage,
+} from '../workload-context.ts';
 import type { TransactionOutcome, TransactionHistory } from './transaction-history.ts';
 
 /** Writers fill INPUT and COMPACTED. The processors of GROUP copy INPUT to OUTPUT. */
@@ -9,25 +12,28 @@ export const COMPACTED_INPUT_TOPIC = 'balances';
 export const OUTPUT_TOPIC = 'invoices';
 export const GROUP = 'billing';
 
-export const PARTITIONS: ReadonlyMap<string, number> = new Map([
+export const TRANSACTION_TOPIC_PARTITIONS: ReadonlyMap<string, number> = new Map([
   [INPUT_TOPIC, 2],
   [COMPACTED_INPUT_TOPIC, 1],
   [OUTPUT_TOPIC, 2],
 ]);
 
-export const partitionsOf = (...topics: readonly string[]): TopicPartition[] =>
+export const transactionTopicPartitions = (...topics: readonly string[]): TopicPartition[] =>
   topics.flatMap((topic) =>
-    Array.from({ length: PARTITIONS.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })),
+    Array.from({ length: TRANSACTION_TOPIC_PARTITIONS.get(topic) ?? 0 }, (_, partition) => ({
+      topic,
+      partition,
+    })),
   );
 
 /** Whether a partition belongs to an internal topic or to the transactions workload, which checks only those. */
-export const isCheckedPartition = (partition: string): boolean =>
-  partition.startsWith('__') || PARTITIONS.has(partition.replace(/-\d+$/, ''));
+export const isTransactionCheckedPartition = (partition: string): boolean =>
+  partition.startsWith('__') || TRANSACTION_TOPIC_PARTITIONS.has(partition.replace(/-\d+$/, ''));
 
 export const TRANSACTION_TIMEOUT_MS = 1_000;
 
 /** The SDK, or a client of the Kafka protocol with this `transaction.version`. */
-export type ClientKind = 'sdk' | 1 | 2;
+export type TransactionClientKind = 'sdk' | 1 | 2;
 
 export interface TransactionContext extends AnyStage {
   readonly history: TransactionHistory;
@@ -47,7 +53,7 @@ export type WriteRecords = (
 ) => Promise<readonly number[] | undefined>;
 
 /** A transactional producer that uses either the SDK or the Kafka protocol. */
-export interface Transactor {
+export interface WorkloadTransactionProducer {
   readonly isFenced: boolean;
   /** Runs `work` in a transaction, and commits if it returns true. It makes up to `attempts` tries. */
   run(

@@ -3,33 +3,41 @@ import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
 import { committedRecords } from '../../checkers/logged.ts';
 import type { LoggedRecord, PartitionLogs } from '../../checkers/logged.ts';
-import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { InvariantCheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { World } from '../../world/world.ts';
-import { bootActor, createWorkloadContext, untilDone } from '../workload-context.ts';
-import { checkLeaders, checkReplicas, isCompacted } from './check-cluster.ts';
-import { checkExactlyOnce, checkHistory } from './check-history.ts';
-import { checkLogs } from './check-logs.ts';
-import { skipEpochs } from './late-epochs.ts';
-import { copyMarkers } from './late-markers.ts';
-import { runProcessor } from './processors.ts';
+import { bootActor, createWorkloadContext, pollUntilNothingMissing } from '../workload-context.ts';
+import {
+  checkLeaderTransactionStates,
+  checkReplicasAgainstWrites,
+  isCompacted,
+} from './check-cluster.ts';
+import { checkExactlyOnce, checkTransactionHistory } from './check-history.ts';
+import { checkTransactionLogs } from './check-logs.ts';
+import { forceHighProducerEpochs } from './late-epochs.ts';
+import { duplicateTransactionMarkers } from './late-markers.ts';
+import { runTransactionalProcessor } from './processors.ts';
 import { readWithKafka, readWithSdk } from './readers.ts';
 import {
   COMPACTED_INPUT_TOPIC,
   INPUT_TOPIC,
   OUTPUT_TOPIC,
-  PARTITIONS,
+  TRANSACTION_TOPIC_PARTITIONS,
   TRANSACTION_TIMEOUT_MS,
-  isCheckedPartition,
-  partitionsOf,
+  isTransactionCheckedPartition,
+  transactionTopicPartitions,
 } from './transaction-context.ts';
-import type { TransactionActor, ClientKind, TransactionContext } from './transaction-context.ts';
+import type {
+  TransactionActor,
+  TransactionClientKind,
+  TransactionContext,
+} from './transaction-context.ts';
 import type { TransactionOutcome, CommittedRead } from './transaction-history.ts';
 import { TransactionWriter } from './writer.ts';
 
-const KINDS: readonly ClientKind[] = ['sdk', 1, 2];
+const KINDS: readonly TransactionClientKind[] = ['sdk', 1, 2];
 const LOOK_MS = 200;
 /** How late a healthy coordinator may abort a transaction. */
 const ABORT_SLACK_MS = 300;
@@ -38,7 +46,7 @@ const AFTERMATH_MS = 2_000;
 export class TransactionWorkload {
   readonly #world: World;
   readonly prng: Prng;
-  readonly #cluster: CheckedCluster;
+  readonly #cluster: InvariantCheckedCluster;
   readonly stage: TransactionContext;
   readonly faults: TargetedFaults;
   /** The writers and processors, each with the function that boots it. */
@@ -47,7 +55,7 @@ export class TransactionWorkload {
   /** The periods in which transaction coordinators may have been unavailable. */
   readonly #outages: { readonly fromMs: number; toMs: number }[] = [];
 
-  constructor(world: World, cluster: CheckedCluster, brokers: readonly string[]) {
+  constructor(world: World, cluster: InvariantCheckedCluster, brokers: readonly string[]) {
     this.#world = world;
     this.prng = world.prng.split('transactions');
     this.#cluster = cluster;
@@ -62,13 +70,13 @@ export class TransactionWorkload {
   async useUpEpochs(client: Relevo): Promise<void> {
     this.stage.count('epochs start near their end');
     const endOutage = this.beginOutage();
-    await skipEpochs(this.#cluster, client, KINDS.map(writerName), this.prng);
+    await forceHighProducerEpochs(this.#cluster, client, KINDS.map(writerName), this.prng);
     await this.untilHealthy();
     endOutage();
   }
 
   start(): void {
-    copyMarkers(this.#world, this.#cluster);
+    duplicateTransactionMarkers(this.#world, this.#cluster);
     this.#startClients();
     void this.#watchLeaders();
   }
@@ -109,7 +117,7 @@ export class TransactionWorkload {
       'delete.retention.ms': this.prng.pick([0, 500]),
       'segment.ms': 1_000,
     };
-    for (const [topic, partitions] of PARTITIONS) {
+    for (const [topic, partitions] of TRANSACTION_TOPIC_PARTITIONS) {
       await admin.createTopic({
         topic,
         partitions,
@@ -130,8 +138,10 @@ export class TransactionWorkload {
       });
     }
     for (const letter of ['a', 'b']) {
-      const kind = this.prng.pick<ClientKind>(['sdk', ...KINDS]);
-      this.#startClient(`processor-${letter}-${kind}`, (actor) => runProcessor(actor, kind));
+      const kind = this.prng.pick<TransactionClientKind>(['sdk', ...KINDS]);
+      this.#startClient(`processor-${letter}-${kind}`, (actor) =>
+        runTransactionalProcessor(actor, kind),
+      );
     }
     if (this.prng.chance(0.5)) this.#startReader('sdk-reader', readWithSdk);
     else this.#startReader('kafka-reader', readWithKafka);
@@ -158,7 +168,7 @@ export class TransactionWorkload {
   // ------------------------------------------------------------------------------------ liveness
 
   #until(missing: () => readonly string[]): Promise<void> {
-    return untilDone(this.stage, LOOK_MS, missing, () => this.#check());
+    return pollUntilNothingMissing(this.stage, LOOK_MS, missing, () => this.#check());
   }
 
   #untilStable(missing: (logs: PartitionLogs) => readonly string[]): Promise<void> {
@@ -193,19 +203,21 @@ export class TransactionWorkload {
   async #watchLeaders(): Promise<void> {
     for (;;) {
       await this.#world.sleep(LOOK_MS);
-      failOnAnomalies(checkLeaders(this.#cluster, this.#world.nowMs));
+      failOnAnomalies(checkLeaderTransactionStates(this.#cluster, this.#world.nowMs));
     }
   }
 
   #logs(): PartitionLogs {
-    return new Map([...this.#cluster.logs()].filter(([name]) => isCheckedPartition(name)));
+    return new Map(
+      [...this.#cluster.logs()].filter(([name]) => isTransactionCheckedPartition(name)),
+    );
   }
 
   *#check(): Generator<string> {
     const logs = this.#logs();
-    yield* checkLogs(logs, (beganMs) => this.#deadlineOf(beganMs));
-    yield* checkReplicas(this.#cluster, logs, this.stage.count);
-    yield* checkHistory(this.stage.history, ofUsers(logs), isCompacted);
+    yield* checkTransactionLogs(logs, (beganMs) => this.#deadlineOf(beganMs));
+    yield* checkReplicasAgainstWrites(this.#cluster, logs, this.stage.count);
+    yield* checkTransactionHistory(this.stage.history, ofUsers(logs), isCompacted);
     yield* checkExactlyOnce(committedIn(logs, INPUT_TOPIC), committedIn(logs, OUTPUT_TOPIC));
   }
 
@@ -219,13 +231,13 @@ export class TransactionWorkload {
   }
 }
 
-const writerName = (kind: ClientKind): string => `writer-${kind}`;
+const writerName = (kind: TransactionClientKind): string => `writer-${kind}`;
 
 const ofUsers = (logs: PartitionLogs): PartitionLogs =>
   new Map([...logs].filter(([name]) => !name.startsWith('__')));
 
 const committedIn = (logs: PartitionLogs, topic: string): LoggedRecord[] =>
-  partitionsOf(topic).flatMap(({ partition }) =>
+  transactionTopicPartitions(topic).flatMap(({ partition }) =>
     committedRecords(logs.get(partitionName(topic, partition)) ?? []),
   );
 

@@ -3,17 +3,17 @@ import { partitionName } from '@relevo/base/ids';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
 import { SdkTransactor } from './sdk-transactor.ts';
-import { PRODUCER_EXPIRATION_MS, connectSdk, pause } from '../workload-context.ts';
+import { PRODUCER_EXPIRATION_MS, connectSdk, sleepAsActor } from '../workload-context.ts';
 import {
   COMPACTED_INPUT_TOPIC,
   INPUT_TOPIC,
   TRANSACTION_TIMEOUT_MS,
-  partitionsOf,
+  transactionTopicPartitions,
 } from './transaction-context.ts';
 import type {
   TransactionActor,
-  ClientKind,
-  Transactor,
+  TransactionClientKind,
+  WorkloadTransactionProducer,
   WriteRecords,
 } from './transaction-context.ts';
 import type {
@@ -46,17 +46,17 @@ const THINK_MS = 500;
 
 export class TransactionWriter {
   readonly #actor: TransactionActor;
-  readonly #open: () => Transactor;
-  #current: Transactor;
+  readonly #open: () => WorkloadTransactionProducer;
+  #current: WorkloadTransactionProducer;
 
-  private constructor(actor: TransactionActor, open: () => Transactor) {
+  private constructor(actor: TransactionActor, open: () => WorkloadTransactionProducer) {
     this.#actor = actor;
     this.#open = open;
     this.#current = open();
   }
 
   /** Runs random transactions until the faults are over, and then until one more has committed. */
-  static async run(actor: TransactionActor, kind: ClientKind): Promise<void> {
+  static async run(actor: TransactionActor, kind: TransactionClientKind): Promise<void> {
     if (kind !== 'sdk')
       return new TransactionWriter(actor, () => new KafkaTransactor(actor, kind)).#loop();
     const client = await connectSdk(actor);
@@ -76,9 +76,10 @@ export class TransactionWriter {
       // being written.
       const thinkMs = prng.chance(0.5) ? 0 : prng.exponential(THINK_MS);
       mustCommit = outcome === 'committed' && thinkMs < PRODUCER_EXPIRATION_MS / 2;
-      if (thinkMs > 0) await pause(this.#actor, Math.min(thinkMs, 1.5 * PRODUCER_EXPIRATION_MS));
+      if (thinkMs > 0)
+        await sleepAsActor(this.#actor, Math.min(thinkMs, 1.5 * PRODUCER_EXPIRATION_MS));
     }
-    while ((await this.#transact('commit')) !== 'committed') await pause(this.#actor, 100);
+    while ((await this.#transact('commit')) !== 'committed') await sleepAsActor(this.#actor, 100);
   }
 
   async #transact(style: Style): Promise<TransactionOutcome> {
@@ -114,7 +115,7 @@ export class TransactionWriter {
     const { stage, prng } = this.#actor;
     const written = this.#writeSome(attempt, write);
     if (style === 'hasty abort') {
-      await pause(this.#actor, prng.exponential(prng.pick([1, 5])));
+      await sleepAsActor(this.#actor, prng.exponential(prng.pick([1, 5])));
       return false;
     }
     if (!(await written)) return false;
@@ -123,8 +124,8 @@ export class TransactionWriter {
       attempt.isZombie = (await this.#transact('commit')) === 'committed';
     }
     const timeoutMs = this.#actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS);
-    if (style === 'slow') await pause(this.#actor, timeoutMs * prng.between(0.7, 1.8));
-    else if (prng.chance(0.3)) await pause(this.#actor, prng.between(0, 200));
+    if (style === 'slow') await sleepAsActor(this.#actor, timeoutMs * prng.between(0.7, 1.8));
+    else if (prng.chance(0.3)) await sleepAsActor(this.#actor, prng.between(0, 200));
     if (prng.chance(0.3) && !(await this.#writeSome(attempt, write))) return false;
     if (style === 'abort') return false;
     attempt.reads = [...stage.history.readers.values()].flatMap((reads) =>
@@ -136,7 +137,7 @@ export class TransactionWriter {
 
   /** Writes records to a few random partitions. Returns false if a write has failed. */
   async #writeSome(attempt: TransactionAttempt, write: WriteRecords): Promise<boolean> {
-    const all = partitionsOf(INPUT_TOPIC, COMPACTED_INPUT_TOPIC);
+    const all = transactionTopicPartitions(INPUT_TOPIC, COMPACTED_INPUT_TOPIC);
     const chosen = new Set(all.map(() => this.#actor.prng.pick(all)));
     const results = await Promise.all(
       Array.from(chosen, (at) => this.#writeTo(at, attempt, write)),
