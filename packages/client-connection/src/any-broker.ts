@@ -97,7 +97,7 @@ export class AnyBroker {
     }
   }
 
-  /** Like `call`, but its result, or its CallFailure, also says whether an earlier attempt may have taken effect. */
+  /** Like `call`, but its result, or its AnyBrokerCallFailure, also says whether an earlier attempt may have taken effect. */
   async attempt<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
