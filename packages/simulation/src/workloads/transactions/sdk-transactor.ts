@@ -16,6 +16,12 @@ const EXPECTED: ReadonlySet<string> = new Set([
   'TRANSACTION_ABORTED',
 ]);
 
+/**
+ * A transaction's first write waits for the markers of the one before, for the coordinator's log and
+ * for its own replicas. Without time for these round trips between zones, it could never succeed.
+ */
+const FIRST_WRITE_ROUND_TRIPS = 6;
+
 class DeliberateAbort extends Error {}
 
 export class SdkTransactor implements WorkloadTransactionProducer {
@@ -25,11 +31,12 @@ export class SdkTransactor implements WorkloadTransactionProducer {
 
   constructor(actor: TransactionActor, client: Relevo) {
     this.#actor = actor;
+    const shortTimeoutMs = 1_500 + FIRST_WRITE_ROUND_TRIPS * actor.stage.world.roundTripMs;
     this.#producer = client.producer({
       transactionalId: actor.name,
       transactionTimeoutMs: actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS),
       lingerMs: actor.prng.pick([0, 2]),
-      deliveryTimeoutMs: actor.prng.pick([1_500, 120_000]),
+      deliveryTimeoutMs: actor.prng.pick([shortTimeoutMs, 120_000]),
     });
   }
 
