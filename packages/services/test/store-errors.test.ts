@@ -3,7 +3,7 @@ import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { FetchRequestHandler } from '#compiled/core/fetch-request-handler';
-import { CLUSTER } from '#compiled/core/caller';
+import { INTERNAL_CALLER } from '#compiled/core/access';
 import { expect, test } from 'vitest';
 
 test('a client without back-off does not spin while the store is down', async () => {
@@ -30,7 +30,7 @@ test('a client without back-off does not spin while the store is down', async ()
     const fetches = new FetchRequestHandler({ ...broker, topics: { refusal: () => undefined } });
     const request = { partitions: [at], maxWaitMs: 30_000, minBytes: 1, maxBytes: 0 };
     const fetch = () =>
-      fetches.fetch(CLUSTER, request, ([{ outcome }]) => {
+      fetches.fetch(INTERNAL_CALLER, request, ([{ outcome }]) => {
         if (outcomes.push(outcome) < 20) fetch();
       });
     fetch();

@@ -1,6 +1,6 @@
 /** Readers of records that are only in a slow or failing store, and their neighbours. */
 import type { Relevo } from '@relevo/client';
-import { CLUSTER } from '@relevo/services/core/caller';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { expect, test } from 'vitest';
 import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
@@ -75,7 +75,7 @@ test('records from the future leave the disk too (kafka#22873)', () =>
 function relayed({ cluster }: Stage, topic: string, from: 'earliest' | { timestampMs: number }) {
   const offsets: number[] = [];
   cluster.parts(0)?.relay.consume(
-    CLUSTER,
+    INTERNAL_CALLER,
     { topic, from },
     {
       records: (records) => offsets.push(...records.map(({ offset }) => offset)) > 0,

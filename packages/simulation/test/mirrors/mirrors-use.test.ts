@@ -1,6 +1,6 @@
 /** What the users of a mirror see. */
 import { MirroredAppend } from '@relevo/mirrors/mirrored-append';
-import { CLUSTER } from '@relevo/services/core/caller';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { expect, test } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';
 import { commit, topic } from './mirror-offsets-history.ts';
@@ -25,7 +25,7 @@ test('a wide gap holds up neither a read of the newest records nor retention', (
       expect(++reads).toBeLessThan(500);
       return next(scan);
     };
-    const page = await inspection.newestRecords.read(CLUSTER, {
+    const page = await inspection.newestRecords.read(INTERNAL_CALLER, {
       topic: image().topicsByName.get('t'),
       ends: new Map([[0, Infinity]]),
       limit: 100,
