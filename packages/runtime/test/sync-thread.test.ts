@@ -60,11 +60,14 @@ test('two files of a disk get all their durable writes, whichever way each one t
   await Promise.all(
     paths.map(async (path) => {
       const file = new NodeDisk().open(path, 'create');
-      for (let at = 0; at < expected.length; at++) {
-        const written = file.writeDurably(expected.subarray(at, at + 1), at);
-        if (at === expected.length - 1) file.close();
-        await written;
-      }
+      const last = expected.length - 1;
+      for (let at = 0; at < last; at++) await file.writeDurably(expected.subarray(at, at + 1), at);
+      const written = file.writeDurably(expected.subarray(last), last);
+      file.close();
+      // The thread finishes both steps. The pool finishes the write, and refuses to sync a closed file.
+      expect([undefined, `cannot sync ${path}: closed`]).toContain(
+        await written.catch((error) => error.message),
+      );
     }),
   );
   for (const path of paths) expect(readFileSync(path)).toEqual(expected);
